@@ -1,32 +1,24 @@
-//! Kvorum: an etcd-v3-compatible Raft key-value server and the Kubernetes operator that manages it.
+//! Kvorum: an etcd-compatible Raft key-value server and the Kubernetes operator that manages it.
 //!
-//! The modules in reading order; ARCHITECTURE.md tells the two flows that run through them.
+//! This crate re-exports the workspace crates; ARCHITECTURE.md describes them. The features `server`, `operator`
+//! and `ctl` select the parts to build, and are all on by default.
 
-pub mod types;
-pub mod clock;
-pub mod dial;
-// --- what server and operator share ---
-pub mod flags;
-pub mod recovery;
-// --- the server, bottom up ---
-pub mod telemetry;
-pub mod storage;
-pub mod mvcc;
-pub mod membership;
-pub mod apply;
-pub mod raft;
-pub mod watch;
-pub mod bootstrap;
-pub mod proto;
-pub mod rpc;
-pub mod server;
-pub mod ctl;
-// --- the operator ---
-pub mod client;
-pub mod api;
-pub mod operator;
+pub use kvorum_client as client;
+pub use kvorum_core::{clock, dial, flags, membership, recovery, types};
+pub use kvorum_proto as proto;
+pub use kvorum_telemetry as telemetry;
 
-/// As the programs have it; the planner's explorations do little but allocate.
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+#[cfg(feature = "server")]
+pub use {
+    kvorum_bootstrap as bootstrap,
+    kvorum_daemon::{rpc, server},
+    kvorum_raft as raft,
+    kvorum_state::{apply, mvcc, watch},
+    kvorum_storage as storage,
+};
+
+#[cfg(feature = "operator")]
+pub use {kvorum_api as api, kvorum_reconciler as operator};
+
+#[cfg(feature = "ctl")]
+pub use kvorum_ctl as ctl;

@@ -16,9 +16,6 @@ pub use cluster::*;
 pub use crds::{crds, crds_yaml};
 pub use status::*;
 
-#[cfg(test)]
-mod tests;
-
 /// The API group of all our kinds, and the prefix of our labels and annotations.
 pub const GROUP: &str = "kvorum.dev";
 

@@ -1,8 +1,9 @@
 //! The command line of a member: etcd's own flags, the same on every platform. Pure.
 
+use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
+
 use super::names::Addressing;
 use super::step::{Birth, Launch, Way};
-use crate::api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
 
 /// Where a member finds things on its platform.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,14 @@
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 
+/// Label of every object of a cluster; its value is the cluster's name.
+pub const CLUSTER_LABEL: &str = "kvorum.dev/cluster";
+
+/// The selector of everything that belongs to the cluster, as `kubectl --selector` takes it.
+pub fn selector(cluster: &str) -> String {
+    format!("{CLUSTER_LABEL}={cluster}")
+}
+
 /// The name of a member, of its process and of its disk: the cluster's name and an ordinal.
 /// Names are never used again: see [`super::Observed::next_ordinal`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kvorum_api::{Condition, ConditionReason, ConditionType, KvorumClusterSpec, KvorumClusterStatus};
+use kvorum_core::recovery::{Epoch, Position};
+use kvorum_core::types::{ClusterId, LogIndex, MemberId, Release};
 use serde::{Deserialize, Serialize};
 
 use super::names::{Addressing, MemberName};
 use super::settings::Settings;
-use crate::api::{Condition, ConditionReason, ConditionType, KvorumClusterSpec, KvorumClusterStatus};
-use crate::recovery::{Epoch, Position};
-use crate::types::{ClusterId, LogIndex, MemberId, Release};
 
 /// What one pass found.
 #[derive(Clone, Debug)]
@@ -522,6 +522,38 @@ pub(super) fn told_dispute(status: &KvorumClusterStatus) -> Option<&Condition> {
 }
 
 impl Observed {
+    /// A cluster with the default spec and no members, for tests.
+    #[doc(hidden)]
+    pub fn empty() -> Self {
+        Self {
+            cluster: Identity {
+                name: "db".to_owned(),
+                namespace: "prod".to_owned(),
+                uid: "uid-1".to_owned(),
+            },
+            generation: 7,
+            addressing: Addressing::Loopback { base_port: 20_000 },
+            spec: Default::default(),
+            deleting: Default::default(),
+            status: Default::default(),
+            now: Default::default(),
+            processes: Default::default(),
+            disks: Default::default(),
+            nodes: Default::default(),
+            nodes_hidden: Default::default(),
+            refused: Default::default(),
+            to_move: Default::default(),
+            registry: Default::default(),
+            confirmed: Default::default(),
+            answers: Default::default(),
+            links: Default::default(),
+            measured: Default::default(),
+            releases: Default::default(),
+            guards: Default::default(),
+            compared: Default::default(),
+        }
+    }
+
     /// What a round trip between the two members that are farthest apart usually takes. Members that have just started are
     /// slow to answer at first, so the first minute tells nothing.
     pub fn longest_round_trip(&self) -> Option<Duration> {

@@ -6,9 +6,9 @@ use jiff::Timestamp;
 
 use super::names::{MemberName, REPLACE};
 pub use super::refusal::Refusal;
-use crate::api::ConditionReason;
-use crate::recovery;
-use crate::types::{ClusterId, Release};
+use kvorum_api::ConditionReason;
+use kvorum_core::recovery;
+use kvorum_core::types::{ClusterId, Release};
 
 /// How times are told to people.
 pub(super) const TO_THE_SECOND: &str = "%Y-%m-%dT%H:%M:%SZ";

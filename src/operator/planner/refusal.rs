@@ -1,7 +1,7 @@
 //! Why founders cannot come to a cluster by waiting, read from what the member says. It says it in
 //! etcd's words, which tools have relied on for years.
 
-use crate::api::ConditionReason;
+use kvorum_api::ConditionReason;
 
 /// The kinds of refusal that users can tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_api::{KvorumClusterSpec, MembershipMode, PodSettings, Timing};
 use serde::{Deserialize, Serialize};
-
-use crate::api::{KvorumClusterSpec, MembershipMode, PodSettings, Timing};
 
 const HEARTBEAT: &str = "spec.timing.heartbeatIntervalMs";
 const ELECTION: &str = "spec.timing.electionTimeoutMs";

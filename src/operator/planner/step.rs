@@ -8,12 +8,13 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kvorum_api::{OperationKind, RetentionPolicy};
+use kvorum_core::types::MemberId;
+
 use super::names::MemberName;
 use super::observed::DiskMark;
 use super::reason::{Reason, WaitingOn};
 use super::settings::Settings;
-use crate::api::{OperationKind, RetentionPolicy};
-use crate::types::MemberId;
 
 /// What to do now, why, and what it waits for.
 #[must_use = "a plan that nobody performs and reports helps nobody"]

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus, Timing, TimingMode, TimingStatus};
 
 use super::observed::{Observed, Process};
-use crate::api::{KvorumClusterSpec, KvorumClusterStatus, Timing, TimingMode, TimingStatus};
 
 /// etcd's defaults; on a quicker network shorter ones only make elections of stalls.
 const HEARTBEAT_LEAST: i32 = 100;

@@ -38,8 +38,8 @@ use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, n
 use super::reconcile::{Pass, Reconciler, chain};
 use super::step::Step;
 use super::tenure::Tenure;
-use crate::api::KvorumCluster;
-use crate::clock::SystemClock;
+use kvorum_api::KvorumCluster;
+use kvorum_core::clock::SystemClock;
 
 /// The wait after the first failed pass; each further one doubles it.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);

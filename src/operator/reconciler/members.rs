@@ -4,6 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
+use kvorum_api::EtcdDiscovery;
+use kvorum_client::{
+    self as client, Client, Consistency, Error, Link, MemberState, Membership, Names, Role, ServerState,
+    Timeouts, Tls,
+};
+use kvorum_core::types::{ClusterId, LogIndex, MemberId};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -14,11 +20,6 @@ use super::observed::{
 };
 use super::platform::PlatformError;
 use super::step::{Grant, Step};
-use crate::api::EtcdDiscovery;
-use crate::client::{
-    self, Client, Consistency, Error, Link, MemberState, Membership, Names, Role, ServerState, Timeouts, Tls,
-};
-use crate::types::{ClusterId, LogIndex, MemberId};
 
 /// For asking. A member that needs longer is of no use to its clients either.
 const ASK: Timeouts = Timeouts { dial: Duration::from_secs(1), call: Duration::from_secs(2) };
@@ -393,8 +394,8 @@ fn listed(Membership { list, seen }: Membership) -> MemberList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Waiting;
-    use crate::recovery::{CHECKSUM_OK, Position};
+    use kvorum_client::Waiting;
+    use kvorum_core::recovery::{CHECKSUM_OK, Position};
 
     fn says(state: ServerState, stage: &str, checksum: &str) -> MemberState {
         let position = Position { stage: stage.into(), checksum: checksum.into(), ..Position::default() };

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::clock::{Clock, SystemClock};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use super::report::{self, Outcome};
 use super::step::{Plan, Step};
 use super::tenure::Tenure;
 use super::validate::{Invalid, Validated, validate};
-use crate::clock::{Clock, SystemClock};
 
 /// After a step that failed: long enough not to hammer whoever refuses, short enough to wait for.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);

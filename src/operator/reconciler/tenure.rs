@@ -53,9 +53,8 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::api::KvorumClusterStatus;
-    use crate::operator::report::tests::look;
-    use crate::operator::{Observed, Platform, Reconciler, Report, Step, Surroundings, Validated};
+    use crate::{Observed, Platform, Reconciler, Report, Step, Surroundings, Validated};
+    use kvorum_api::KvorumClusterStatus;
 
     /// Where no member is yet, and some sleep while they write.
     struct Place {
@@ -69,11 +68,7 @@ mod tests {
         type Found = ();
 
         async fn observe(&self) -> Result<(Observed, ()), PlatformError> {
-            let mut observed = look(&[]);
-            observed.processes.clear();
-            observed.disks.clear();
-            observed.answers.clear();
-            Ok((observed, ()))
+            Ok((Observed::empty(), ()))
         }
 
         fn drifted(&self, (): &(), _: &Validated, _: &Surroundings) -> Vec<String> {

@@ -1,8 +1,9 @@
 //! What this disk and these flags mean at the start of the program; pure.
 
+use kvorum_core::types::MemberId;
+
 use super::first_start::ClusterState;
 use super::identity::{Document, Identity, Owner, Plan, Stage};
-use crate::types::MemberId;
 
 /// What to do first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +74,8 @@ mod tests {
     use super::super::identity::Nonce;
     use super::super::initial_cluster::InitialCluster;
     use super::*;
-    use crate::recovery::Epoch;
-    use crate::types::ClusterId;
+    use kvorum_core::recovery::Epoch;
+    use kvorum_core::types::ClusterId;
 
     fn plan(token: &str) -> Plan {
         Plan::new(&InitialCluster::parse("a=http://h:1,b=http://h:2").expect("right"), token)

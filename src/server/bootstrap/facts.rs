@@ -4,10 +4,11 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use kvorum_core::membership::Alarm;
+use kvorum_telemetry::health::Facts;
+use kvorum_telemetry::metrics::Metrics;
+
 use super::shared::Shared;
-use crate::membership::Alarm;
-use crate::telemetry::health::Facts;
-use crate::telemetry::metrics::Metrics;
 
 pub(super) struct Starting {
     pub(super) shared: Arc<Shared>,

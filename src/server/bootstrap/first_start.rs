@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
+use kvorum_core::recovery::Token;
+
 use super::discovery::{ServiceUrl, ServiceV3};
 use super::identity::Nonce;
 use super::initial_cluster::InitialCluster;
 use super::srv::SrvSource;
-use crate::flags::{HostUrl, Scheme, TLS_LATER};
-use crate::recovery::Token;
 
 /// What the flags say about founding or joining.
 #[derive(Clone, Debug)]

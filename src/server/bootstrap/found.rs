@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kvorum_client::Waiting;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep};
 
 use super::Error;
@@ -16,9 +19,6 @@ use super::report::ServerState;
 use super::roll::Roll;
 use super::routes::HELLO_PATH;
 use super::shared::Shared;
-use crate::client::Waiting;
-use crate::recovery::Epoch;
-use crate::types::{ClusterId, MemberId};
 
 /// First pause between two rounds; it doubles up to the longest.
 const PAUSE_MIN: Duration = Duration::from_millis(50);

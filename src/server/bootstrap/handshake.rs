@@ -18,13 +18,13 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::identity::{Document, Formation, Nonce, Plan, Planned, Seen, Stage, hex};
-use crate::flags::HostUrl;
-use crate::membership::Member;
-use crate::recovery::Epoch;
-use crate::types::{ClusterId, MemberId};
 
 /// What a member tells another of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,14 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::{Epoch, Token};
+use kvorum_core::types::{ClusterId, MemberId, Release};
 use serde::{Deserialize, Serialize};
 
 use super::ids;
 use super::initial_cluster::InitialCluster;
-use crate::flags::HostUrl;
-use crate::membership::Member;
-use crate::recovery::{Epoch, Token};
-use crate::types::{ClusterId, MemberId, Release};
 
 /// What the server starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -328,14 +328,11 @@ pub(super) mod hex {
 
     use serde::{Deserialize, Deserializer, Serializer, de};
 
-    pub(in crate::bootstrap) fn serialize<T: Display, S: Serializer>(
-        id: &T,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<T: Display, S: Serializer>(id: &T, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(id)
     }
 
-    pub(in crate::bootstrap) fn deserialize<'de, T, D>(deserializer: D) -> Result<T, D::Error>
+    pub(crate) fn deserialize<'de, T, D>(deserializer: D) -> Result<T, D::Error>
     where
         T: FromStr,
         T::Err: Display,

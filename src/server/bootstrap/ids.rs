@@ -1,10 +1,10 @@
 //! Member and cluster IDs as etcd computes them, so that the same flags give the same IDs.
 
+use kvorum_core::flags::HostUrl;
+use kvorum_core::types::{ClusterId, MemberId};
 use sha1::{Digest, Sha1};
 
 use super::initial_cluster::InitialCluster;
-use crate::flags::HostUrl;
-use crate::types::{ClusterId, MemberId};
 
 /// The ID of a founding member: of its peer URLs and the cluster's token.
 pub fn member_id(peer_urls: &[HostUrl], token: &str) -> MemberId {

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use kvorum_core::flags::HostUrl;
 use serde::{Deserialize, Serialize};
-
-use crate::flags::HostUrl;
 
 /// Names and peer URLs of the members that a cluster begins with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

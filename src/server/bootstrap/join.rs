@@ -8,6 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use http::Method;
+use kvorum_client::Waiting;
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
 use tokio::time::sleep;
 
 use super::Error;
@@ -19,11 +24,6 @@ use super::report::ServerState;
 use super::roll::{self, Roll};
 use super::routes::{CLUSTER_ID_HEADER, EPOCH_HEADER, MEMBERS_PATH, from_etcd};
 use super::shared::Shared;
-use crate::client::Waiting;
-use crate::flags::HostUrl;
-use crate::membership::Member;
-use crate::recovery::Epoch;
-use crate::types::{ClusterId, MemberId};
 
 const PAUSE: Duration = Duration::from_millis(500);
 const LIST_WITHIN: Duration = Duration::from_secs(3);

@@ -43,9 +43,9 @@ use shared::Shared;
 pub use shared::{DiskError, Running};
 pub use srv::SrvSource;
 
-use crate::client::{MemberState, Names, ServerState};
-use crate::storage::DataDir;
-use crate::telemetry::health::Facts;
+use kvorum_client::{MemberState, Names, ServerState};
+use kvorum_storage::DataDir;
+use kvorum_telemetry::health::Facts;
 
 /// The data from before a recovery go at the first start that is so long after it.
 const COPY_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -3,13 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kvorum_client::Names;
+use kvorum_core::recovery::{Epoch, Position, Token};
+use kvorum_storage::{DataDir, OpenError};
+
 use super::Error;
 use super::first_start::Recover;
 use super::recover::{self, Copies};
 use super::shared::Shared;
-use crate::client::Names;
-use crate::recovery::{Epoch, Position, Token};
-use crate::storage::{DataDir, OpenError};
 
 /// A disk held by this process.
 pub struct Offline {
@@ -54,7 +55,7 @@ impl Offline {
     /// Copies all that is on this disk into a folder `before-NAME` within it, and says where that is.
     ///
     /// # Errors
-    /// As [`crate::storage::Original::copy`].
+    /// As [`kvorum_storage::Original::copy`].
     pub fn copy(&self, name: &str) -> io::Result<PathBuf> {
         self.shared.original().copy(name)
     }

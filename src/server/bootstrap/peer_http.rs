@@ -8,14 +8,13 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
+use kvorum_client::{Names, Stream};
+use kvorum_core::dial;
+use kvorum_core::flags::HostUrl;
+use kvorum_core::types::why_not_served;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
-
-use crate::client::{Names, Stream};
-use crate::dial;
-use crate::flags::HostUrl;
-use crate::types::why_not_served;
 
 /// No answer of a peer is larger.
 const ANSWER_BYTES_MAX: usize = 1 << 20;

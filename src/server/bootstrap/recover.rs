@@ -7,12 +7,13 @@
 //! epoch, its old peers refuse it, and every start, with whatever flags, first finishes what was begun; but for a token
 //! of a later epoch, which takes the disk as it is. Of a damaged one the log is what can be read of it.
 
+use kvorum_core::recovery::{PlanId, Position, Token};
+use kvorum_raft::Anew;
+
 use super::Error;
 use super::first_start::Recover;
 use super::identity::{Document, Pending};
 use super::shared::Shared;
-use crate::raft::Anew;
-use crate::recovery::{PlanId, Position, Token};
 
 /// What a start does before the member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,8 +182,8 @@ fn random_plan() -> Result<PlanId, Error> {
 mod tests {
     use super::super::identity::{Nonce, Stage};
     use super::*;
-    use crate::recovery::{CHECKSUM_OK, Config, Epoch};
-    use crate::types::{ClusterId, MemberId};
+    use kvorum_core::recovery::{CHECKSUM_OK, Config, Epoch};
+    use kvorum_core::types::{ClusterId, MemberId};
 
     const TOKEN: &str = "1-7f3c/a/b/3.9/0";
 

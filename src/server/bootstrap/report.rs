@@ -2,43 +2,11 @@
 
 use std::collections::BTreeMap;
 
-pub(super) use crate::client::ServerState;
-use crate::client::{Compared, Link, MemberState, Waiting};
-use crate::membership::Member;
-use crate::recovery::Position;
-use crate::types::{KVORUM_VERSION, MemberId};
-
-impl MemberState {
-    pub(super) fn starting(reason: impl Into<String>) -> MemberState {
-        MemberState {
-            version: KVORUM_VERSION.to_owned(),
-            state: ServerState::Starting,
-            reason: reason.into(),
-            ..MemberState::default()
-        }
-    }
-
-    /// One line for logs and errors: the reason and who is missing.
-    pub(super) fn summary(&self) -> String {
-        let missing: Vec<String> = self.waiting_for.iter().map(Waiting::summary).collect();
-        match (self.reason.is_empty(), missing.is_empty()) {
-            (_, true) => self.reason.clone(),
-            (true, false) => missing.join("; "),
-            (false, false) => format!("{}: {}", self.reason, missing.join("; ")),
-        }
-    }
-}
-
-impl Waiting {
-    pub fn new(member: MemberId, name: &str, peer_urls: Vec<String>, because: impl Into<String>) -> Waiting {
-        Waiting { member: member.to_string(), name: name.to_owned(), peer_urls, because: because.into() }
-    }
-
-    fn summary(&self) -> String {
-        let who = if self.name.is_empty() { &self.member } else { &self.name };
-        format!("{who} at {}: {}", self.peer_urls.join(","), self.because)
-    }
-}
+pub(super) use kvorum_client::ServerState;
+use kvorum_client::{Compared, Link, MemberState, Waiting};
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Position;
+use kvorum_core::types::MemberId;
 
 /// What the running server knows of itself at this moment.
 #[derive(Clone, Debug, Default)]

@@ -3,12 +3,13 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use kvorum_core::types::MemberId;
+
 use super::first_start::{ClusterState, FirstStart, Source};
 use super::identity::{Document, Plan, Stage};
 use super::initial_cluster::InitialCluster;
 use super::shared::Shared;
 use super::{Error, discovery, found, ids, srv};
-use crate::types::MemberId;
 
 /// The members that a source lists, with the token that goes into their IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]

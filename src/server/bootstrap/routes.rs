@@ -7,13 +7,13 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
+use kvorum_client::MemberState;
+use kvorum_core::membership::Member;
+use kvorum_telemetry::http_guard::plain;
 use serde_json::json;
 
 use super::handshake::Hello;
 use super::shared::{OWN_STATE_PATH, Shared};
-use crate::client::MemberState;
-use crate::membership::Member;
-use crate::telemetry::http_guard::plain;
 
 pub(super) const HELLO_PATH: &str = "/kvorum/founding/hello";
 pub(super) const MEMBERS_PATH: &str = "/members";
@@ -108,7 +108,7 @@ pub(super) fn from_etcd(value: &serde_json::Value) -> Option<Member> {
         listed.into_iter().flatten().filter_map(|text| text.as_str().map(str::to_owned)).collect()
     };
     Some(Member {
-        id: crate::types::MemberId(value.get("id")?.as_u64()?),
+        id: kvorum_core::types::MemberId(value.get("id")?.as_u64()?),
         name: value.get("name").and_then(|name| name.as_str()).unwrap_or_default().to_owned(),
         peer_urls: texts("peerURLs"),
         client_urls: texts("clientURLs"),

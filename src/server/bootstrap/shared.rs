@@ -9,6 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
+use kvorum_client::{MemberState, Names, ServerState, Waiting};
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Position;
+use kvorum_core::types::{MemberId, Release};
+use kvorum_raft as raft;
+use kvorum_storage::{DataDir, Original, read_json, write_json_durably};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -18,13 +25,6 @@ use super::handshake::{self, Answer, Hello};
 use super::identity::{Document, Owner, Plan, Since, Stage};
 use super::peer_http::PeerHttp;
 use super::report::{self, Standing};
-use crate::client::{MemberState, Names, ServerState, Waiting};
-use crate::flags::HostUrl;
-use crate::membership::Member;
-use crate::raft;
-use crate::recovery::Position;
-use crate::storage::{DataDir, Original, read_json, write_json_durably};
-use crate::types::{MemberId, Release};
 
 /// How long a peer may take to say how it is.
 const STATE_WITHIN: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
 use tokio::time::{Instant, sleep};
 
 use super::Error;
@@ -17,7 +18,6 @@ use super::initial_cluster::InitialCluster;
 use super::report::ServerState;
 use super::roll::Roll;
 use super::shared::Shared;
-use crate::flags::{HostUrl, Scheme, TLS_LATER};
 
 /// Between two look-ups.
 const PAUSE: Duration = Duration::from_secs(1);

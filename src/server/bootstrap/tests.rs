@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use axum::Router;
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::{LogId, Token};
+use kvorum_core::types::{LogIndex, MemberId, Term};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use super::identity::{Document, Pending};
 use super::*;
-use crate::flags::HostUrl;
-use crate::membership::Member;
-use crate::recovery::{LogId, Token};
-use crate::types::{LogIndex, MemberId, Term};
 
 const LONG: Duration = Duration::from_secs(20);
 

@@ -9,15 +9,15 @@
 
 use std::sync::Arc;
 
+use kvorum_core::membership::Member;
+use kvorum_core::membership::rules::{LearnerProgress, is_in_step};
+use kvorum_core::types::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::sleep;
 
 use super::change;
 use super::shared::Shared;
 use super::types::{Membership, Metrics, client_index};
-use crate::membership::Member;
-use crate::membership::rules::{LearnerProgress, is_in_step};
-use crate::types::MemberId;
 
 /// Whether this member of the membership is a learner for those who ask, which one that only waits for
 /// its vote is not.

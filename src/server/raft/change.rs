@@ -1,7 +1,7 @@
 //! Changes of who belongs to the cluster: decided by the leader, one at a time, one log entry each.
 //!
 //! A member that is asked passes the change on to the leader over the control link. The leader holds
-//! it against the rules of [`crate::membership::rules`] with what it sees of the links and of the
+//! it against the rules of [`kvorum_core::membership::rules`] with what it sees of the links and of the
 //! learner's log, and appends the new membership. A leader that is to remove itself first hands the
 //! leadership over and then asks its successor.
 
@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_core::membership::rules::{self, Connections, Facts, LearnerProgress};
+use kvorum_core::membership::{Change, Member, Refusal};
+use kvorum_core::types::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
@@ -20,9 +23,6 @@ use super::shared::Shared;
 use super::transfer;
 use super::transport::{Reply, Request};
 use super::types::{LogId, Membership, Payload, TypeConfig};
-use crate::membership::rules::{self, Connections, Facts, LearnerProgress};
-use crate::membership::{Change, Member, Refusal};
-use crate::types::MemberId;
 
 /// Under which conditions a change may be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use kvorum_state::apply;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::checkpoint::{CheckpointFile, CheckpointWriter, Position};
+use kvorum_telemetry::metrics::Seconds;
 use openraft::storage::RaftSnapshotBuilder;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::codec;
 use super::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::apply;
-use crate::storage::Checkpoints;
-use crate::storage::checkpoint::{CheckpointFile, CheckpointWriter, Position};
-use crate::telemetry::metrics::Seconds;
 
 /// What openraft hands from the state machine to the transport and back.
 pub(super) enum SnapshotData {

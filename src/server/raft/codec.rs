@@ -7,16 +7,17 @@
 //! ```
 //! A membership is rare and small, so it may be JSON; everything else is read in place.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kvorum_core::membership::Member;
+use kvorum_core::types::MemberId;
+use serde::{Deserialize, Serialize};
 
 use super::types::{
     CommittedLeaderId, LogId, Membership, Payload, Proposal, RaftTerm, StoredMembership, Vote,
 };
-use crate::membership::Member;
-use crate::types::MemberId;
 
 const BLANK: u8 = 0;
 const PROPOSAL: u8 = 1;

@@ -1,7 +1,7 @@
 //! Why a call on the [`super::Handle`] did not do what it was asked.
 
-use crate::apply::Rejection;
-use crate::membership::Refusal;
+use kvorum_core::membership::Refusal;
+use kvorum_state::apply::Rejection;
 
 /// The variants follow etcd's errors of the same names; `rpc::status` gives them their texts and codes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

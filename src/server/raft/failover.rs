@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use kvorum_core::types::{MemberId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{sleep, timeout};
 
@@ -20,7 +21,6 @@ use super::shared::Shared;
 use super::status::Status;
 use super::transport::{Reply, Request};
 use super::types::LogId;
-use crate::types::{MemberId, Term};
 
 /// A leadership that may have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

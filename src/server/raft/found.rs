@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use kvorum_core::membership::{Member, Refusal};
+use kvorum_core::types::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
@@ -18,8 +20,6 @@ use super::codec;
 use super::error::Error;
 use super::shared::Shared;
 use super::types::{Entry, Membership, Payload, RaftTerm, Vote};
-use crate::membership::{Member, Refusal};
-use crate::types::MemberId;
 
 /// Leads the founding term: no member has this identity.
 const NOBODY: MemberId = MemberId(0);

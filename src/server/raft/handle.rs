@@ -4,6 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::membership::{Change, Member};
+use kvorum_core::recovery::Position;
+use kvorum_core::types::MemberId;
+use kvorum_state::apply::{Command, Envelope, ProposalId};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -15,10 +19,6 @@ use super::proposals::Proposed;
 use super::shared::Shared;
 use super::status::Status;
 use super::{codec, found, position, transfer, transport};
-use crate::apply::{Command, Envelope, ProposalId};
-use crate::membership::{Change, Member};
-use crate::recovery::Position;
-use crate::types::MemberId;
 
 /// etcd's gate: no new proposals while so many committed entries are not applied yet.
 const BACKLOG_MAX: u64 = 5000;

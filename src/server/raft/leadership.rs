@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use kvorum_core::types::MemberId;
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -23,7 +24,6 @@ use parking_lot::Mutex;
 use super::shared::Shared;
 use super::transport::{Reply, Request};
 use super::types::{LogId, Vote};
-use crate::types::MemberId;
 
 /// The vote that this member saved last.
 #[derive(Clone, Default)]
@@ -141,8 +141,8 @@ fn voters(shared: &Shared) -> Option<Vec<MemberId>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::codec::position;
-    use crate::raft::types::{LeaderId, RaftTerm};
+    use crate::codec::position;
+    use crate::types::{LeaderId, RaftTerm};
 
     const ME: MemberId = MemberId(1);
     const OTHER: MemberId = MemberId(2);

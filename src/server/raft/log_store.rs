@@ -1,4 +1,4 @@
-//! openraft's log on [`storage::wal`](crate::storage::wal).
+//! openraft's log on [`storage::wal`](kvorum_storage::wal).
 //!
 //! A leader's `append` only queues: openraft goes on, replicates to the followers while our own disk syncs,
 //! and is told by [`IOFlushed`] when it did. A follower has nothing to do meanwhile but to answer: a single
@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures::Stream;
 use futures::stream;
+use kvorum_storage::wal::{self, Record, Recovered, Wal};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
@@ -21,7 +22,6 @@ use super::codec;
 use super::flushed::Flushed;
 use super::leadership::Promise;
 use super::types::{Entry, LogId, TypeConfig, Vote};
-use crate::storage::wal::{self, Record, Recovered, Wal};
 
 /// An entry, and perhaps what is committed. More come only when there is much to do.
 const SYNCED_HERE_MAX: usize = 2;

@@ -5,6 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_core::membership::Member;
+use kvorum_core::membership::rules::HEALTH_INTERVAL;
+use kvorum_core::types::MemberId;
+use kvorum_telemetry::metrics::PeerMetrics;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -13,10 +17,6 @@ use super::probes::{ClockDifference, Measurement, Probes};
 use super::shared::Shared;
 use super::transport::{Control, Forward};
 use super::types::Membership;
-use crate::membership::Member;
-use crate::membership::rules::HEALTH_INTERVAL;
-use crate::telemetry::metrics::PeerMetrics;
-use crate::types::MemberId;
 
 /// Clocks that differ by more are worth a word, as in etcd.
 const CLOCKS_APART: Duration = Duration::from_secs(1);

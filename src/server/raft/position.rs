@@ -4,16 +4,16 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use kvorum_core::recovery::{self, CHECKSUM_OK, Config, Position};
+use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_storage::Checkpoints;
+use kvorum_storage::wal::{self, Look};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::salvage::{self, Left};
 use super::shared::Shared;
 use super::types::{LogId, Membership, Payload, SnapshotMeta, StoredMembership, client_index};
 use super::{checkpoint, codec};
-use crate::recovery::{self, CHECKSUM_OK, Config, Position};
-use crate::storage::Checkpoints;
-use crate::storage::wal::{self, Look};
-use crate::types::{LogIndex, MemberId, Term};
 
 /// Entries are looked through from the end in pieces of so many.
 const PIECE: u64 = 1024;

@@ -22,6 +22,8 @@ use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kvorum_core::types::{LogIndex, Term};
+use kvorum_state::apply::{Outcome, PROPOSAL_WINDOW};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -29,8 +31,6 @@ use tokio::time::Instant;
 use super::courier::Courier;
 use super::error::Error;
 use super::types::Proposal;
-use crate::apply::{Outcome, PROPOSAL_WINDOW};
-use crate::types::{LogIndex, Term};
 
 /// The answer to a proposal that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -267,9 +267,9 @@ impl Proposals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apply::{Applier, Command, Envelope, ProposalId};
-    use crate::raft::codec;
-    use crate::types::MemberId;
+    use crate::codec;
+    use kvorum_core::types::MemberId;
+    use kvorum_state::apply::{Applier, Command, Envelope, ProposalId};
 
     fn proposals_with_one() -> (Proposals, u64, oneshot::Receiver<Answer>) {
         let proposals = Proposals::new(Courier::default());

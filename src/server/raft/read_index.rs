@@ -10,6 +10,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use kvorum_core::types::{MemberId, Term};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep};
@@ -20,7 +21,6 @@ use super::leadership;
 use super::shared::Shared;
 use super::status::Status;
 use super::transport::{Reply, Request};
-use crate::types::{MemberId, Term};
 
 #[derive(Default)]
 pub(super) struct Reads {

@@ -6,14 +6,15 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use kvorum_core::recovery;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::fs::{self, Fs};
+use kvorum_storage::wal::{Look, Record, Recovered, Wal};
+
 use super::codec::{self, bad};
 use super::position::Disk;
 use super::types::{LogId, SnapshotMeta};
 use super::{checkpoint, types};
-use crate::recovery;
-use crate::storage::Checkpoints;
-use crate::storage::fs::{self, Fs};
-use crate::storage::wal::{Look, Record, Recovered, Wal};
 
 /// Entries are written anew in pieces of about this size.
 const PIECE_BYTES: usize = 1 << 20;

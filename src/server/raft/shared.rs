@@ -5,6 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kvorum_core::clock::WallClock;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId, Revision};
+use kvorum_state::apply;
+use kvorum_state::mvcc::Event;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::wal::Wal;
+use kvorum_telemetry::metrics::Metrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime;
 use tokio::sync::{Mutex, Notify, watch};
@@ -24,14 +32,6 @@ use super::read_index::Reads;
 use super::status::{LeaderClock, Status};
 use super::transport::Names;
 use super::types::{Raft, StoredMembership, client_index};
-use crate::apply;
-use crate::clock::WallClock;
-use crate::mvcc::Event;
-use crate::recovery::Epoch;
-use crate::storage::Checkpoints;
-use crate::storage::wal::Wal;
-use crate::telemetry::metrics::Metrics;
-use crate::types::{ClusterId, MemberId, Revision};
 
 /// Told of every applied change, mostly on the Raft thread: it must be cheap and never wait.
 pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;

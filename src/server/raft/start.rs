@@ -6,6 +6,13 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
+use kvorum_core::clock::WallClock;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_state::apply::Applier;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::wal::{Recovered, Wal};
+use kvorum_telemetry::metrics::Metrics;
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use tokio::runtime;
 use tokio::sync::{Mutex, Notify, watch};
@@ -23,13 +30,6 @@ use super::state_machine::StateMachine;
 use super::transport::{Names, Network};
 use super::types::Raft;
 use super::{admit, codec, courier, failover, heartbeat, read_index, salvage, status, submit};
-use crate::apply::Applier;
-use crate::clock::WallClock;
-use crate::recovery::Epoch;
-use crate::storage::Checkpoints;
-use crate::storage::wal::{Recovered, Wal};
-use crate::telemetry::metrics::Metrics;
-use crate::types::{ClusterId, MemberId};
 
 /// How often a leader shows itself, and how long its silence is borne (`--heartbeat-interval`,
 /// `--election-timeout`).

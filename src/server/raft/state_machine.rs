@@ -10,6 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use kvorum_core::membership::Member;
+use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_state::apply::{Applier, Envelope, Outcome, Rejection};
+use kvorum_storage::Checkpoints;
+use kvorum_telemetry::metrics::Timings;
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use tokio::task::{spawn_blocking, yield_now};
@@ -24,11 +29,6 @@ use super::shared::{OnApplied, Shared};
 use super::types::{
     Entry, LogId, Membership, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, client_index,
 };
-use crate::apply::{Applier, Envelope, Outcome, Rejection};
-use crate::membership::Member;
-use crate::storage::Checkpoints;
-use crate::telemetry::metrics::Timings;
-use crate::types::{LogIndex, MemberId, Term};
 
 /// Entries applied before other tasks of the Raft thread get their turn (a heartbeat must not wait).
 const TURN_ENTRIES: usize = 128;

@@ -4,6 +4,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::types::{LogIndex, MemberId, Term};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -13,7 +14,6 @@ use super::error::Error;
 use super::proposals::Limits;
 use super::shared::Shared;
 use super::types::{Metrics, RaftTerm, StoredMembership, client_index};
-use crate::types::{LogIndex, MemberId, Term};
 
 /// Positions in the status, and what a restart knows to be committed, are no older than this.
 const TICK_MAX: Duration = Duration::from_millis(100);

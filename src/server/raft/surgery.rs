@@ -17,16 +17,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use kvorum_core::recovery::LogId;
+use kvorum_core::types::MemberId;
+use kvorum_state::apply::{Command, Envelope, ProposalId};
+use kvorum_storage::Checkpoints;
+use kvorum_storage::fs::{Disk, Fs};
+use kvorum_storage::wal::{Entry, Look, Options, Record, Wal};
+
 use super::codec::{self, bad};
 use super::position::last_membership;
 use super::types::{Membership, Payload, RaftTerm, SnapshotMeta, Vote};
 use super::{checkpoint, salvage};
-use crate::apply::{Command, Envelope, ProposalId};
-use crate::recovery::LogId;
-use crate::storage::Checkpoints;
-use crate::storage::fs::{Disk, Fs};
-use crate::storage::wal::{Entry, Look, Options, Record, Wal};
-use crate::types::MemberId;
 
 /// One voter and what it keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,10 +105,10 @@ fn bump(by: u64) -> Option<Payload> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::Member;
-    use crate::raft::types::StoredMembership;
-    use crate::storage::fs_forgetful::Forgetful;
-    use crate::types::{LogIndex, Term};
+    use crate::types::StoredMembership;
+    use kvorum_core::membership::Member;
+    use kvorum_core::types::{LogIndex, Term};
+    use kvorum_storage::fs_forgetful::Forgetful;
     use rand::SeedableRng;
     use rand::rngs::StdRng;
 

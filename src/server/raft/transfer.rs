@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kvorum_core::types::{MemberId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -10,7 +11,6 @@ use super::error::Error;
 use super::peers::PeerState;
 use super::shared::Shared;
 use super::start::APPEND_ENTRIES_MAX;
-use crate::types::{MemberId, Term};
 
 /// To `target`, as etcd's MoveLeader: asked of the leader only, and only for a voter.
 pub(super) async fn to(shared: &Arc<Shared>, target: MemberId, deadline: Instant) -> Result<(), Error> {

@@ -3,13 +3,12 @@
 use std::fmt;
 
 use bytes::Bytes;
+use kvorum_core::membership::Member;
+use kvorum_core::types::MemberId;
 use openraft::impls::{BoxedErrorSource, InlineBatch};
 use openraft::raft::responder::Responder;
 use openraft::vote::leader_id_std;
 use openraft::{OptionalSend, RaftTypeConfig, TokioRuntime};
-
-use crate::membership::Member;
-use crate::types::MemberId;
 
 /// One leader a term, so that a log position is (term, index), which is what etcd's `raft_term` means.
 pub(super) type LeaderId = leader_id_std::LeaderId<RaftTerm, MemberId>;
@@ -81,7 +80,7 @@ impl openraft::vote::RaftTerm for RaftTerm {
     }
 }
 
-/// An encoded [`crate::apply::Envelope`] as the log, the peers and apply carry it
+/// An encoded [`kvorum_state::apply::Envelope`] as the log, the peers and apply carry it
 /// (with the kind byte of [`super::codec`] in front, so that nobody copies it again).
 #[derive(Clone, Debug)]
 pub(super) struct Proposal(pub Bytes);

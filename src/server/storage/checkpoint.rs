@@ -59,7 +59,8 @@ impl Checkpoints {
         Self::open_on(Arc::new(Disk::default()), folder, keep)
     }
 
-    pub(crate) fn open_on(fs: Arc<dyn Fs>, folder: &Path, keep: usize) -> io::Result<Self> {
+    #[doc(hidden)]
+    pub fn open_on(fs: Arc<dyn Fs>, folder: &Path, keep: usize) -> io::Result<Self> {
         fs.create_folder(folder)?;
         for name in fs.list(folder)? {
             if name.ends_with(".tmp") {
@@ -403,7 +404,7 @@ fn broken(path: &Path, what: &str) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::fs_forgetful::Forgetful;
+    use crate::fs_forgetful::Forgetful;
 
     fn write(checkpoints: &Checkpoints, index: u64, body: &[u8]) -> CheckpointFile {
         let mut writer = checkpoints.create(Position { term: 2, index }, b"meta").unwrap();

@@ -15,7 +15,7 @@ use super::fs::{File, Fs, Space};
 const PAGE_BYTES: usize = 512;
 
 #[derive(Clone, Default)]
-pub(crate) struct Forgetful(Arc<Mutex<Names>>);
+pub struct Forgetful(Arc<Mutex<Names>>);
 
 /// Which names point at which files: as the process sees it, and as it would be after a crash.
 #[derive(Default)]
@@ -47,7 +47,7 @@ struct Bytes {
 impl Forgetful {
     /// The disk as it may look after power is lost: each page written since its file's last sync is
     /// there or not, by the toss of a coin.
-    pub(crate) fn crash(&self, coin: &mut impl Rng) -> Forgetful {
+    pub fn crash(&self, coin: &mut impl Rng) -> Forgetful {
         let after = Forgetful::default();
         let names = self.0.lock();
         let mut survivors = BTreeMap::new();
@@ -64,26 +64,26 @@ impl Forgetful {
 
     /// After so many syncs one fails; those behind it seem to work again, as a real disk's do, and leave out what that
     /// one was to write.
-    pub(crate) fn fail_a_sync_after(&self, count: usize) {
+    pub fn fail_a_sync_after(&self, count: usize) {
         self.0.lock().syncs_left = Some(count);
     }
 
     /// After so many changes and syncs every one fails without effect.
-    pub(crate) fn lose_power_after(&self, count: usize) {
+    pub fn lose_power_after(&self, count: usize) {
         self.0.lock().operations_left = Some(count);
     }
 
-    pub(crate) fn has_lost_power(&self) -> bool {
+    pub fn has_lost_power(&self) -> bool {
         self.0.lock().operations_left == Some(0)
     }
 
     /// It tells how much is free of so much, and takes more all the same.
-    pub(crate) fn hold(&self, capacity: u64) {
+    pub fn hold(&self, capacity: u64) {
         self.0.lock().capacity = Some(capacity);
     }
 
     /// Changes one byte of a file behind everybody's back.
-    pub(crate) fn flip(&self, path: &Path, offset: usize) {
+    pub fn flip(&self, path: &Path, offset: usize) {
         let names = self.0.lock();
         let mut bytes = names.now[path].bytes.lock();
         bytes.now[offset] ^= 0x40;

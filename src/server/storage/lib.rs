@@ -17,8 +17,9 @@ mod copy;
 mod data_dir;
 mod document;
 pub mod fs;
-#[cfg(test)]
-pub(crate) mod fs_forgetful;
+#[cfg(any(test, feature = "test-util"))]
+#[doc(hidden)]
+pub mod fs_forgetful;
 pub mod wal;
 
 pub use checkpoint::Checkpoints;

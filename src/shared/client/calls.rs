@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use futures::FutureExt;
+use kvorum_core::types::{LogIndex, MEMBERSHIP_HEADER, MemberId, Revision};
+use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 use tokio::time::Instant;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -10,8 +12,6 @@ use tonic_prost::ProstCodec;
 use super::error::Error;
 use super::exchange::{Call, Repeat, answered, within};
 use super::{Client, Endpoint};
-use crate::proto::etcdserverpb as pb;
-use crate::types::{LogIndex, MEMBERSHIP_HEADER, MemberId, Revision};
 
 /// Whether a read is confirmed by the leader or answered by the member that is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use kvorum_core::dial;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -18,7 +19,6 @@ use super::endpoint::Address;
 use super::last_words::{Heard, LastWords};
 use super::names::Names;
 use super::tls::{Protocol, Tls};
-use crate::dial;
 
 /// A byte stream to a server.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use kvorum_core::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::client::Grpc;
@@ -18,7 +19,6 @@ use super::Client;
 use super::endpoint::Endpoint;
 use super::error::{Code, Error};
 use super::tls::explain;
-use crate::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER};
 
 /// Attempts of one call that only reads; between rounds over the endpoints lies [`RETRY_AFTER`].
 const ATTEMPTS_MAX: usize = 100;

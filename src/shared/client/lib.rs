@@ -123,7 +123,7 @@ impl Client {
         self
     }
 
-    /// A client that says of itself that it manages the membership, see [`crate::types::MANAGER_HEADER`].
+    /// A client that says of itself that it manages the membership, see [`kvorum_core::types::MANAGER_HEADER`].
     pub fn as_manager(mut self) -> Client {
         self.manages = true;
         self

@@ -1,11 +1,12 @@
 //! What a member of ours says of its own standing: `/kvorum/state`. The servers write it from these types, too.
 
 use http::Method;
+use kvorum_core::recovery::Position;
+use kvorum_core::types::{KVORUM_VERSION, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::Client;
 use super::error::Error;
-use crate::recovery::Position;
 
 /// The answer of `/kvorum/state`. Fields that a server of another version does not send are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +140,40 @@ pub struct Waiting {
     pub name: String,
     pub peer_urls: Vec<String>,
     pub because: String,
+}
+
+impl MemberState {
+    #[doc(hidden)]
+    pub fn starting(reason: impl Into<String>) -> MemberState {
+        MemberState {
+            version: KVORUM_VERSION.to_owned(),
+            state: ServerState::Starting,
+            reason: reason.into(),
+            ..MemberState::default()
+        }
+    }
+
+    /// One line for logs and errors: the reason and who is missing.
+    #[doc(hidden)]
+    pub fn summary(&self) -> String {
+        let missing: Vec<String> = self.waiting_for.iter().map(Waiting::summary).collect();
+        match (self.reason.is_empty(), missing.is_empty()) {
+            (_, true) => self.reason.clone(),
+            (true, false) => missing.join("; "),
+            (false, false) => format!("{}: {}", self.reason, missing.join("; ")),
+        }
+    }
+}
+
+impl Waiting {
+    pub fn new(member: MemberId, name: &str, peer_urls: Vec<String>, because: impl Into<String>) -> Waiting {
+        Waiting { member: member.to_string(), name: name.to_owned(), peer_urls, because: because.into() }
+    }
+
+    fn summary(&self) -> String {
+        let who = if self.name.is_empty() { &self.member } else { &self.name };
+        format!("{who} at {}: {}", self.peer_urls.join(","), self.because)
+    }
 }
 
 impl Client {

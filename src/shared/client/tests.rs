@@ -83,7 +83,7 @@ async fn a_patient_client_tries_until_its_deadline_and_tells_the_last_error() {
 async fn too_large_a_request_is_never_sent() {
     let client = Client::connect([closed_port()], Timeouts::default()).unwrap();
     let request =
-        crate::proto::etcdserverpb::PutRequest { value: vec![0; 3 << 20].into(), ..Default::default() };
+        kvorum_proto::etcdserverpb::PutRequest { value: vec![0; 3 << 20].into(), ..Default::default() };
     let error = client.put(&request).await.unwrap_err();
     assert!(matches!(error, Error::TooLarge { limit: REQUEST_BYTES_MAX, .. }), "{error:?}");
 }

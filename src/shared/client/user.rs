@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use kvorum_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
@@ -11,7 +12,6 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use super::Client;
 use super::error::{Code, Error};
 use super::exchange::{Call, Repeat};
-use crate::proto::etcdserverpb as pb;
 
 /// A user of etcd.
 #[derive(Clone, PartialEq, Eq)]

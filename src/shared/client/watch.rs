@@ -1,6 +1,8 @@
 //! One watch stream: requests go in, responses come out; several watchers may share it.
 
 use futures::FutureExt;
+use kvorum_proto::etcdserverpb as pb;
+use pb::watch_request::RequestUnion;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -11,8 +13,6 @@ use tonic_prost::ProstCodec;
 use super::error::Error;
 use super::exchange::answered;
 use super::{Client, Endpoint};
-use crate::proto::etcdserverpb as pb;
-use pb::watch_request::RequestUnion;
 
 /// An open stream to one member. It ends with the member or its leader; the caller opens it anew from the
 /// revision it has seen last.

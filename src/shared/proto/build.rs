@@ -4,7 +4,7 @@ use std::io::Result;
 use std::path::Path;
 
 fn main() -> Result<()> {
-    let folder = Path::new("src/proto");
+    let folder = Path::new(".");
     println!("cargo:rerun-if-changed={}", folder.display());
     let descriptors = protox::compile(["rpc.proto", "command.proto", "health.proto"], [folder])
         .map_err(std::io::Error::other)?;

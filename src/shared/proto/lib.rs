@@ -21,6 +21,7 @@ pub mod health {
 }
 
 /// The encoding of what the replicated log carries.
-pub(crate) mod command {
+#[doc(hidden)]
+pub mod command {
     tonic::include_proto!("command");
 }

@@ -18,15 +18,15 @@ use axum::extract::{RawQuery, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use kvorum_core::flags::GoDuration;
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::http_guard::plain;
 use super::metrics::Metrics;
-use crate::flags::GoDuration;
-use crate::membership::{Alarm, AlarmKind};
-use crate::types::{ETCD_VERSION, KVORUM_VERSION};
 
 /// What the server says about itself when it is asked. Errors are the texts that clients would see.
 pub trait Facts: Send + Sync + 'static {

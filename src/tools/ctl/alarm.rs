@@ -1,8 +1,9 @@
 //! `alarm`: what members have raised, and clearing it.
 
+use kvorum_proto::etcdserverpb as pb;
+
 use super::fail::Failure;
 use super::{Session, print};
-use crate::proto::etcdserverpb as pb;
 
 pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
     no_arguments(&session, "list")?;

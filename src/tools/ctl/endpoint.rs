@@ -2,14 +2,15 @@
 
 use std::time::Instant;
 
+use kvorum_client::{Client, Code, Consistency, Error};
+use kvorum_core::types::{MemberId, Revision};
+use kvorum_proto::etcdserverpb as pb;
+
 use super::fail::{Exit, Failure, describe};
 use super::flags::lossy;
 use super::globals::{Globals, log_line};
 use super::print::EndpointHealth;
 use super::{Session, print, say, text};
-use crate::client::{Client, Code, Consistency, Error};
-use crate::proto::etcdserverpb as pb;
-use crate::types::{MemberId, Revision};
 
 /// Any key will do: reading it takes the same way through the cluster as every linearizable read.
 const PROBE_KEY: &[u8] = b"health";

@@ -1,6 +1,6 @@
 //! How a command ends when it does not succeed: exit code and last line on standard error, as etcdctl has them.
 
-use crate::client::{Code, Error};
+use kvorum_client::{Code, Error};
 
 /// Exit codes that scripts test for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use kvorum_client::{Client, Names, Timeouts};
+
 use super::command::{Command, inherited_flags};
 use super::discovery;
 use super::fail::{Exit, Failure};
 use super::flags::Parsed;
 use super::print::Format;
-use crate::client::{Client, Names, Timeouts};
 
 /// What was asked of all commands alike.
 #[derive(Clone, Debug)]
@@ -163,7 +164,7 @@ fn refuse_what_is_not_served(flags: &Parsed) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ctl::command::{COMMANDS, flags_of};
+    use crate::command::{COMMANDS, flags_of};
 
     fn parsed(line: &str) -> (Parsed, Vec<&'static Command>) {
         let path = vec![&COMMANDS[0]];

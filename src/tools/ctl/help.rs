@@ -11,7 +11,7 @@ static HELP: Flag = super::flags::flag("help", Kind::Bool, "", "");
 /// What `--help` shows.
 pub(super) fn help(program: &str, path: &[&'static Command]) -> String {
     let about = match path.last() {
-        None => format!("A command line client for etcd and {} clusters.", env!("CARGO_PKG_NAME")),
+        None => "A command line client for etcd and kvorum clusters.".to_owned(),
         Some(command) if command.long.is_empty() => command.short.to_owned(),
         Some(command) => command.long.trim_end().to_owned(),
     };

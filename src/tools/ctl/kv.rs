@@ -6,13 +6,13 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_proto::etcdserverpb as pb;
+use pb::range_request::{SortOrder, SortTarget};
 
 use super::fail::{Exit, Failure};
 use super::flags::{Parsed, lossy};
 use super::print::Format;
 use super::{Session, print, say, text};
-use crate::proto::etcdserverpb as pb;
-use pb::range_request::{SortOrder, SortTarget};
 
 /// Range end of "all keys from here on"; as a key, the first possible one.
 const ZERO: &[u8] = &[0];

@@ -28,10 +28,9 @@ use command::{Path, Verb};
 use fail::{Exit, Failure};
 use flags::{Parsed, lossy};
 use globals::{Environment, Globals};
+use kvorum_client::Client;
+use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use print::Printer;
-
-use crate::client::Client;
-use crate::types::{ETCD_VERSION, KVORUM_VERSION};
 
 /// Runs one command line (with the program's name in front) and returns the exit code.
 pub fn run(argv: impl IntoIterator<Item = OsString>) -> u8 {
@@ -49,7 +48,7 @@ pub fn run(argv: impl IntoIterator<Item = OsString>) -> u8 {
 }
 
 fn environment() -> Result<Environment, Failure> {
-    let environment = crate::flags::texts(std::env::vars_os(), |name| name.starts_with("ETCDCTL_"));
+    let environment = kvorum_core::flags::texts(std::env::vars_os(), |name| name.starts_with("ETCDCTL_"));
     environment.map_err(|problem| Failure::new(Exit::Failed, problem))
 }
 

@@ -1,12 +1,13 @@
 //! `member`: list and change the members of the cluster.
 
+use kvorum_client::{Consistency, Role};
+use kvorum_core::types::MemberId;
+use kvorum_proto::etcdserverpb as pb;
+
 use super::fail::{Exit, Failure};
 use super::flags::lossy;
 use super::print::{Format, MemberAnswer};
 use super::{Session, kv, print, text};
-use crate::client::{Consistency, Role};
-use crate::proto::etcdserverpb as pb;
-use crate::types::MemberId;
 
 pub(super) async fn add(mut session: Session) -> Result<(), Failure> {
     let name = match session.args() {

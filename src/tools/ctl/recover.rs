@@ -6,14 +6,14 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use kvorum_bootstrap::Offline;
+use kvorum_core::recovery::{Known, Plan, Position, Survivor, Token, Verdict, plan};
 use serde_json::json;
 
 use super::fail::{Exit, Failure};
 use super::flags::lossy;
 use super::print::{Format, table};
 use super::{Session, print};
-use crate::bootstrap::Offline;
-use crate::recovery::{Known, Plan, Position, Survivor, Token, Verdict, plan};
 
 const COLUMNS: [&str; 8] =
     ["DIRECTORY", "MEMBER", "EPOCH", "LAST ENTRY", "COMMITTED", "CHECKPOINT", "VOTERS", "CHECKSUM"];

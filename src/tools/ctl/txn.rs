@@ -3,13 +3,14 @@
 use std::io::BufRead;
 use std::time::Duration;
 
+use kvorum_proto::etcdserverpb as pb;
+use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pb::request_op::Request;
+
 use super::command::{DELETE_FLAGS, GET_FLAGS, PUT_FLAGS};
 use super::fail::{Exit, Failure};
 use super::flags::{Flag, Parsed, lossy};
 use super::{Session, kv, print, text};
-use crate::proto::etcdserverpb as pb;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
-use pb::request_op::Request;
 
 pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
     if !session.args().is_empty() {

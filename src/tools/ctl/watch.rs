@@ -7,6 +7,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kvorum_client::{Client, Code, Error, WatchStream};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::mvccpb::event::EventType;
 use tokio::sync::mpsc;
 
 use super::command::WATCH_FLAGS;
@@ -14,9 +17,6 @@ use super::fail::{Exit, Failure, describe};
 use super::flags::{Parsed, lossy};
 use super::print::Printer;
 use super::{Session, kv, print, say, text, txn};
-use crate::client::{Client, Code, Error, WatchStream};
-use crate::proto::etcdserverpb as pb;
-use crate::proto::mvccpb::event::EventType;
 
 /// Variables that stand for the arguments.
 pub(super) const KEY: &str = "ETCDCTL_WATCH_KEY";

@@ -3,17 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvorum_api::{MemberRole, OperationKind, RetentionPolicy};
+
 use super::{
     act, bootstrap, recover, replace,
     roster::{Roster, Seat},
     safety, scale,
 };
-use crate::api::{MemberRole, OperationKind, RetentionPolicy};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskMark, Observed};
-use crate::operator::reason::Reason;
-use crate::operator::step::{Plan, Step, Surroundings};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::{DiskMark, Observed};
+use crate::reason::Reason;
+use crate::step::{Plan, Step, Surroundings};
+use crate::validate::Validated;
 
 pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     if drifted.is_empty() {

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::halt;
 use super::roster::{Roster, Seat};
-use crate::operator::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
+use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
 
 /// Members tell for how long they have measured each other, up to ten minutes; so much they surely remember, ...
 const REMEMBERED: Duration = Duration::from_secs(300);
@@ -19,7 +19,7 @@ const MEASURED_WITHIN: Duration = Duration::from_secs(30);
 
 /// How a member stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::operator) enum Evidence {
+pub(crate) enum Evidence {
     /// It serves, or as a learner follows.
     Running,
     /// It does not serve and may do so soon: the leader has contact with it; or it does not come up with
@@ -41,7 +41,7 @@ pub(in crate::operator) enum Evidence {
 }
 
 /// How this member stands.
-pub(in crate::operator) fn of(roster: &Roster<'_>, seat: &Seat<'_>) -> Evidence {
+pub(crate) fn of(roster: &Roster<'_>, seat: &Seat<'_>) -> Evidence {
     if seat.healthy() {
         return Evidence::Running;
     }
@@ -97,7 +97,7 @@ fn is_founder_on(seat: &Seat<'_>, unborn: &Unborn) -> bool {
 }
 
 /// The node that a member which still runs is being driven from, with its disk staying behind.
-pub(in crate::operator) fn driven_from<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
+pub(crate) fn driven_from<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
     match node_of(roster, seat)? {
         (node, Node::Emptied) => Some(node),
         (node, Node::Cordoned) if is_off_its_node(seat) => Some(node),
@@ -111,7 +111,7 @@ fn node_of<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<(&'o str, Node)> 
 }
 
 /// The node to which the member could not come back if it were started again now.
-pub(in crate::operator) fn kept_on<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
+pub(crate) fn kept_on<'o>(roster: &Roster<'o>, seat: &Seat<'o>) -> Option<&'o str> {
     roster.observed.closed_node_of(seat.disk?)
 }
 
@@ -131,7 +131,7 @@ fn is_off_its_node(seat: &Seat<'_>) -> bool {
 /// process, or the spec forbids it; while it waits for a node, its own or the first; while its settings are on trial, or
 /// its release is too old for its disk; and while no majority served and there was no leader to miss it, as `report`
 /// tells, or the members themselves if the operator was away as well.
-pub(in crate::operator) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<Timestamp> {
+pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<Timestamp> {
     let observed = roster.observed;
     let name = seat.name.to_string();
     let before = observed.status.members.iter().find(|before| before.name == name);

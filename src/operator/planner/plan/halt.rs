@@ -4,16 +4,16 @@
 //! serves with them: where one does, they are not what keeps the others.
 
 use jiff::{SignedDuration, Timestamp};
+use kvorum_api::OperationKind;
+use kvorum_core::types::Release;
 
 use super::roster::{Roster, outdated};
 use super::{act, recover, wait};
-use crate::api::OperationKind;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Observed, Process};
-use crate::operator::reason::{Halt, Reason, WaitingOn};
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::Validated;
-use crate::types::Release;
+use crate::names::MemberName;
+use crate::observed::{Observed, Process};
+use crate::reason::{Halt, Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
 
 /// A process that ends again and again, or whose image cannot be had, is given so long; one that may
 /// yet come as long as any member may be away, `spec.replacement.unhealthyAfterSeconds`.

@@ -5,15 +5,15 @@
 //! Nobody is missed meanwhile: no time runs against a member, and none against the majority.
 
 use jiff::SignedDuration;
+use kvorum_api::{OperationKind, Phase};
 
 use super::roster::Roster;
 use super::{act, rest, safety, wait};
-use crate::api::{OperationKind, Phase};
-use crate::operator::names::MemberName;
-use crate::operator::observed::Observed;
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::Observed;
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
 
 /// Members that do not serve so long after they were woken are missed like any others.
 const WAKES_WITHIN: SignedDuration = SignedDuration::from_secs(120);

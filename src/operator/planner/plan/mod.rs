@@ -29,7 +29,9 @@ pub(super) use bootstrap::founding;
 pub use drift::surroundings;
 pub(super) use evidence::unreachable_since;
 pub(super) use quarantine::{Kept, kept};
-pub(super) use recover::{record, record_change, record_guard, take_back};
+#[doc(hidden)]
+pub use recover::record_guard;
+pub(super) use recover::{record, record_change, take_back};
 pub(super) use roster::{Roster, Seat};
 
 use super::names::MemberName;
@@ -37,7 +39,7 @@ use super::observed::Observed;
 use super::reason::{Reason, WaitingOn};
 use super::step::{Plan, Step};
 use super::validate::Validated;
-use crate::api::{OperationKind, RetentionPolicy};
+use kvorum_api::{OperationKind, RetentionPolicy};
 
 /// While something is waited for that no watch tells of, such as a learner catching up.
 const CHECK_WAITING_AFTER: Duration = Duration::from_millis(500);

@@ -4,26 +4,26 @@
 //! Never while a member does not serve: until all is well again, somebody may want the data back.
 
 use jiff::{SignedDuration, Timestamp};
+use kvorum_api::{OperationKind, Retention, RetentionPolicy};
 
 use super::act;
 use super::roster::Roster;
-use crate::api::{OperationKind, Retention, RetentionPolicy};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskMark, Observed};
-use crate::operator::reason::Reason;
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::{DiskMark, Observed};
+use crate::reason::Reason;
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
 
 /// A disk that is kept.
-pub(in crate::operator) struct Kept<'a> {
-    pub(in crate::operator) name: &'a MemberName,
-    pub(in crate::operator) mark: &'a DiskMark,
-    pub(in crate::operator) since: Timestamp,
-    pub(in crate::operator) until: Timestamp,
+pub(crate) struct Kept<'a> {
+    pub(crate) name: &'a MemberName,
+    pub(crate) mark: &'a DiskMark,
+    pub(crate) since: Timestamp,
+    pub(crate) until: Timestamp,
 }
 
 /// The disks of this cluster that are kept, and of one that was given up for it, the oldest first.
-pub(in crate::operator) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
+pub(crate) fn kept<'a>(retention: &Retention, observed: &'a Observed) -> Vec<Kept<'a>> {
     let span = SignedDuration::from_hours(retention.quarantine_hours.into());
     let disks = observed.disks.iter().filter(|(_, disk)| !disk.is_leaving());
     let marks = disks.filter_map(|(name, disk)| Some((name, disk.mark.as_ref()?)));

@@ -6,15 +6,15 @@
 //! serve, so a removal spends nothing; that the rest can do without it, `safety` sees to.
 
 use jiff::{SignedDuration, Timestamp};
+use kvorum_api::{OnDrain, OperationKind};
 
 use super::evidence::{self, Evidence};
 use super::roster::{Roster, Seat};
 use super::{act, halt, safety, scale, wait};
-use crate::api::{OnDrain, OperationKind};
-use crate::operator::names::MemberName;
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
 
 /// The span over which `spec.replacement.maxPerHour` counts.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);

@@ -5,16 +5,16 @@
 //! what it voted for; `replace` puts a new member in its place.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{OperationKind, RetentionPolicy};
 
 use super::evidence::{self, Evidence};
 use super::roster::{Roster, Seat, outdated};
 use super::{act, drift, halt, replace, rest, safety, wait};
-use crate::api::{OperationKind, RetentionPolicy};
-use crate::operator::names::{MemberName, REPLACE};
-use crate::operator::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Birth, Launch, Plan, Step, Way};
-use crate::operator::validate::Validated;
+use crate::names::{MemberName, REPLACE};
+use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Birth, Launch, Plan, Step, Way};
+use crate::validate::Validated;
 
 /// A restarted member is not reported as a fault for this long: it looks for the leader, and it
 /// may be the one that was to lead.

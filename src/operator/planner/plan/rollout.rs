@@ -3,12 +3,13 @@
 //! one serves again with the new settings, so settings that break a member break one. Who could not come back, for its
 //! disk is on a node that takes nobody, waits for that, and holds up nobody.
 
+use kvorum_api::OperationKind;
+
 use super::roster::{Roster, Seat};
 use super::{act, evidence, restore, safety, scale, wait};
-use crate::api::OperationKind;
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::Validated;
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
 
 pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let mut behind: Vec<_> =

@@ -3,41 +3,42 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Disk, Listed, Observed, Process, ProcessState, Told};
-use crate::operator::settings::Settings;
-use crate::types::MemberId;
+use kvorum_core::types::MemberId;
+
+use crate::names::MemberName;
+use crate::observed::{Disk, Listed, Observed, Process, ProcessState, Told};
+use crate::settings::Settings;
 
 /// A member that lacks no more than this many entries is in step: what a loaded cluster writes
 /// in the moments between asking the leader and asking the member.
-pub(in crate::operator) const IN_STEP_ENTRIES_MAX: u64 = 1_000;
+pub(crate) const IN_STEP_ENTRIES_MAX: u64 = 1_000;
 
 /// An answer older than this says nothing about now.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The list of members, joined with processes, disks and answers.
-pub(in crate::operator) struct Roster<'a> {
-    pub(in crate::operator) observed: &'a Observed,
+pub(crate) struct Roster<'a> {
+    pub(crate) observed: &'a Observed,
     /// Members that the operator made, in the order of their ordinals.
-    pub(in crate::operator) seats: Vec<Seat<'a>>,
+    pub(crate) seats: Vec<Seat<'a>>,
     /// Members with a peer URL that is not ours.
-    pub(in crate::operator) foreign: Vec<&'a Listed>,
+    pub(crate) foreign: Vec<&'a Listed>,
 }
 
 /// One member.
-pub(in crate::operator) struct Seat<'a> {
-    pub(in crate::operator) name: MemberName,
-    pub(in crate::operator) listed: &'a Listed,
-    pub(in crate::operator) process: Option<&'a Process>,
+pub(crate) struct Seat<'a> {
+    pub(crate) name: MemberName,
+    pub(crate) listed: &'a Listed,
+    pub(crate) process: Option<&'a Process>,
     /// `None` also when it is lost.
-    pub(in crate::operator) disk: Option<&'a Disk>,
+    pub(crate) disk: Option<&'a Disk>,
     /// What it said, if that was lately and by the very member of the list.
-    pub(in crate::operator) told: Option<&'a Told>,
+    pub(crate) told: Option<&'a Told>,
 }
 
 impl<'a> Roster<'a> {
     /// `None` when no member vouches for a list.
-    pub(in crate::operator) fn of(observed: &'a Observed) -> Option<Self> {
+    pub(crate) fn of(observed: &'a Observed) -> Option<Self> {
         let list = observed.list()?;
         let mut roster = Roster { observed, seats: Vec::new(), foreign: Vec::new() };
         for listed in &list.members {
@@ -51,12 +52,12 @@ impl<'a> Roster<'a> {
     }
 
     /// Voters of the list, foreign ones included.
-    pub(in crate::operator) fn voters(&self) -> usize {
+    pub(crate) fn voters(&self) -> usize {
         self.voting_seats().count() + self.foreign_voters().count()
     }
 
     /// The members that the operator did not make, each with where its peers find it.
-    pub(in crate::operator) fn foreign_names(&self) -> Vec<String> {
+    pub(crate) fn foreign_names(&self) -> Vec<String> {
         let named = |listed: &&Listed| format!("{} ({})", listed.called(), listed.peer_urls.join(", "));
         self.foreign.iter().map(named).collect()
     }
@@ -66,60 +67,60 @@ impl<'a> Roster<'a> {
     }
 
     /// How many voters the operator did not make, and how many of them serve, as far as is known.
-    pub(in crate::operator) fn foreign_votes(&self) -> (usize, usize) {
+    pub(crate) fn foreign_votes(&self) -> (usize, usize) {
         let leads = |id| self.observed.told().any(|(_, told)| told.leader == Some(id));
         let serves = |listed: &&Listed| self.has_link(listed.id) || leads(listed.id);
         (self.foreign_voters().count(), self.foreign_voters().filter(serves).count())
     }
 
     /// The leader is connected to the member, as far as is known.
-    pub(in crate::operator) fn has_link(&self, id: MemberId) -> bool {
+    pub(crate) fn has_link(&self, id: MemberId) -> bool {
         self.observed.links.as_ref().is_some_and(|links| links.up.contains(&id))
     }
 
     /// The voters that the servers count when they are asked for a change; `None` when nobody told.
-    pub(in crate::operator) fn settled_voters(&self) -> Option<BTreeSet<MemberId>> {
+    pub(crate) fn settled_voters(&self) -> Option<BTreeSet<MemberId>> {
         let links = self.observed.links.as_ref()?;
         let voters = self.voting_seats().map(|seat| seat.listed).chain(self.foreign_voters());
         let counts = |id: &MemberId| self.is_leader(*id) || links.settled.contains(id);
         Some(voters.map(|listed| listed.id).filter(counts).collect())
     }
 
-    pub(in crate::operator) fn voting_seats(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(crate) fn voting_seats(&self) -> impl Iterator<Item = &Seat<'a>> {
         self.seats.iter().filter(|seat| !seat.listed.learner)
     }
 
-    pub(in crate::operator) fn learners(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(crate) fn learners(&self) -> impl Iterator<Item = &Seat<'a>> {
         self.seats.iter().filter(|seat| seat.listed.learner)
     }
 
     /// Voters that serve. Foreign ones are not asked; the leader has contact with them or not.
-    pub(in crate::operator) fn healthy_voters(&self) -> usize {
+    pub(crate) fn healthy_voters(&self) -> usize {
         let foreign = self.foreign_voters().filter(|listed| self.has_link(listed.id));
         self.voting_seats().filter(|seat| seat.healthy()).count() + foreign.count()
     }
 
-    pub(in crate::operator) fn unhealthy_voters(&self) -> Vec<MemberName> {
+    pub(crate) fn unhealthy_voters(&self) -> Vec<MemberName> {
         self.voting_seats().filter(|seat| !seat.healthy()).map(|seat| seat.name.clone()).collect()
     }
 
-    pub(in crate::operator) fn seat(&self, name: &MemberName) -> Option<&Seat<'a>> {
+    pub(crate) fn seat(&self, name: &MemberName) -> Option<&Seat<'a>> {
         self.seats.iter().find(|seat| seat.name == *name)
     }
 
     /// The member that says it leads; the one with the greater log, should two say so.
-    pub(in crate::operator) fn leader(&self) -> Option<&Seat<'a>> {
+    pub(crate) fn leader(&self) -> Option<&Seat<'a>> {
         let leading = self.voting_seats().filter(|seat| seat.leads());
         leading.max_by_key(|seat| seat.told.map(|told| told.last))
     }
 
-    pub(in crate::operator) fn is_leader(&self, id: MemberId) -> bool {
+    pub(crate) fn is_leader(&self, id: MemberId) -> bool {
         self.leader().is_some_and(|leader| leader.listed.id == id)
     }
 
     /// Whether the member has all but the leader's last few entries. The server promotes a
     /// learner at nine tenths of the leader's log, which for a long log may still be far.
-    pub(in crate::operator) fn in_step(&self, seat: &Seat<'_>) -> bool {
+    pub(crate) fn in_step(&self, seat: &Seat<'_>) -> bool {
         let (Some(told), Some(leader)) = (seat.told, self.leader().and_then(|leader| leader.told)) else {
             return false;
         };
@@ -129,7 +130,7 @@ impl<'a> Roster<'a> {
 
     /// The member to hand leadership to: healthy, in step, not one of `except`; of those the one
     /// with most of the log, then the oldest.
-    pub(in crate::operator) fn successor(&self, except: &[MemberName]) -> Option<&Seat<'a>> {
+    pub(crate) fn successor(&self, except: &[MemberName]) -> Option<&Seat<'a>> {
         let fit = |seat: &&Seat<'a>| {
             seat.healthy()
                 && self.in_step(seat)
@@ -151,17 +152,17 @@ impl<'a> Seat<'a> {
     }
 
     /// It serves, or as a learner follows.
-    pub(in crate::operator) fn healthy(&self) -> bool {
+    pub(crate) fn healthy(&self) -> bool {
         self.told.is_some_and(|told| told.healthy)
     }
 
     /// The life of its disk that had leave to found the cluster.
-    pub(in crate::operator) fn leave(&self) -> Option<String> {
+    pub(crate) fn leave(&self) -> Option<String> {
         self.disk?.mark.as_ref()?.leave.clone()
     }
 
     /// The attempt at founding for which its disk was made; 0 for one that was not made for any.
-    pub(in crate::operator) fn attempt(&self) -> u32 {
+    pub(crate) fn attempt(&self) -> u32 {
         self.disk.and_then(|disk| disk.mark.as_ref()).map_or(0, |mark| mark.attempt)
     }
 
@@ -170,17 +171,17 @@ impl<'a> Seat<'a> {
     }
 
     /// The fields in which its process differs from what is wanted; none without a process.
-    pub(in crate::operator) fn outdated(&self, wanted: &Settings) -> Vec<String> {
+    pub(crate) fn outdated(&self, wanted: &Settings) -> Vec<String> {
         self.process.map(|process| outdated(process, wanted)).unwrap_or_default()
     }
 
     /// Its process runs, whatever the member says.
-    pub(in crate::operator) fn running(&self) -> bool {
+    pub(crate) fn running(&self) -> bool {
         self.process.is_some_and(|process| process.state == ProcessState::Running)
     }
 }
 
 /// The fields in which a process differs from what is wanted.
-pub(in crate::operator) fn outdated(process: &Process, wanted: &Settings) -> Vec<String> {
+pub(crate) fn outdated(process: &Process, wanted: &Settings) -> Vec<String> {
     wanted.differences(&process.settings).into_keys().map(str::to_owned).collect()
 }

@@ -12,14 +12,15 @@
 //! The servers ask the same again, of the voters that have been connected to the leader for some
 //! seconds. Asking them earlier is asking to be refused, so that is waited for, too.
 
+use kvorum_api::OperationKind;
+
 use super::roster::{Roster, Seat};
-use crate::api::OperationKind;
-use crate::operator::names::{MemberName, REPLACE};
-use crate::operator::observed::Disk;
-use crate::operator::reason::WaitingOn;
+use crate::names::{MemberName, REPLACE};
+use crate::observed::Disk;
+use crate::reason::WaitingOn;
 
 /// Voters that have to agree.
-pub(in crate::operator) fn quorum(voters: usize) -> usize {
+pub(crate) fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 

@@ -8,15 +8,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use jiff::SignedDuration;
+use kvorum_api::{OnDrain, OperationKind};
 
 use super::roster::{Roster, Seat};
 use super::{act, evidence, replace, safety, wait};
-use crate::api::{OnDrain, OperationKind};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Process, ProcessState};
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::{Process, ProcessState};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
 
 /// A member stays this long after clients are led away from it, until whoever leads them has heard:
 /// in Kubernetes each node within about a second.

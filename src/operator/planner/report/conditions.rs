@@ -2,17 +2,17 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-
-use super::{Outcome, data, network};
-use crate::api::{
+use kvorum_api::{
     Condition, ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, OperationKind,
     PendingChange,
 };
-use crate::operator::names::REPLACE;
-use crate::operator::observed::{Answer, Disk, Observed, ProcessState, told_dispute};
-use crate::operator::plan::{Roster, Seat};
-use crate::operator::reason::{Reason, RecoveryStage, WaitingOn};
-use crate::operator::step::Plan;
+
+use super::{Outcome, data, network};
+use crate::names::REPLACE;
+use crate::observed::{Answer, Disk, Observed, ProcessState, told_dispute};
+use crate::plan::{Roster, Seat};
+use crate::reason::{Reason, RecoveryStage, WaitingOn};
+use crate::step::Plan;
 
 /// Whether, why, and the same in words.
 pub(super) type Verdict = (ConditionStatus, ConditionReason, String);

@@ -1,8 +1,9 @@
 //! Whether members are known to hold different data, as a condition.
 
+use kvorum_api::{ConditionReason, ConditionStatus};
+
 use super::conditions::Verdict;
-use crate::api::{ConditionReason, ConditionStatus};
-use crate::operator::observed::{Agreement, Answer, DiskFault, Observed, told_dispute};
+use crate::observed::{Agreement, Answer, DiskFault, Observed, told_dispute};
 
 /// Which members hold something else than the rest.
 pub(super) fn data_differs(observed: &Observed) -> Verdict {

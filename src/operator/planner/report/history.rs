@@ -3,12 +3,12 @@
 //! and a member that is started again in the middle of one is a part of it.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{OperationKind, OperationRecord};
 
 use super::bounded;
-use crate::api::{OperationKind, OperationRecord};
-use crate::operator::observed::Observed;
-use crate::operator::reason::Reason;
-use crate::operator::step::{Plan, Step};
+use crate::observed::Observed;
+use crate::reason::Reason;
+use crate::step::{Plan, Step};
 
 /// As the schema bounds `status.history`.
 const HISTORY_MAX: usize = 10;

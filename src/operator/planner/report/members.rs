@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-
-use crate::api::{
+use kvorum_api::{
     KvorumClusterSpec, MemberHealth, MemberRole, MemberState, MemberStatus, OnDrain, PendingChange,
     Quarantined,
 };
-use crate::operator::names::{MemberName, REPLACE};
-use crate::operator::observed::{Disk, DiskMark, Growth, Observed, ProcessState, Told};
-use crate::operator::plan::{Kept, Roster, Seat, kept, unreachable_since};
-use crate::operator::settings::Settings;
-use crate::operator::step::Step;
-use crate::operator::timing;
-use crate::operator::validate::Validated;
-use crate::types::Release;
+use kvorum_core::types::Release;
+
+use crate::names::{MemberName, REPLACE};
+use crate::observed::{Disk, DiskMark, Growth, Observed, ProcessState, Told};
+use crate::plan::{Kept, Roster, Seat, kept, unreachable_since};
+use crate::settings::Settings;
+use crate::step::Step;
+use crate::timing;
+use crate::validate::Validated;
 
 /// Every member that is listed, runs, is about to by this step, or ran and may come back. Without a list, what was
 /// last published of role and identity stands: not to be heard is not to be gone.

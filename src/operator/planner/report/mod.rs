@@ -12,19 +12,36 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{
+    Condition, ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, Operation,
+    OperationKind, Phase, Replaced,
+};
 
-use super::build::selector;
+use super::names::selector;
 use super::observed::Observed;
 use super::plan::{Roster, founding};
-use super::platform::{Event, Report};
 use super::reason::{Reason, TO_THE_SECOND};
 use super::step::{Plan, Step};
 use super::timing;
 use super::validate::{Invalid, Validated};
-use crate::api::{
-    Condition, ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, Operation,
-    OperationKind, Phase, Replaced,
-};
+
+/// The status and the event that a reconcile publishes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Report {
+    pub status: KvorumClusterStatus,
+    /// Set for each step, and when the reason for waiting changes.
+    pub event: Option<Event>,
+}
+
+/// A Kubernetes event on the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// Whether the event's type is Warning.
+    pub warning: bool,
+    /// One word: the kind of step, or why there is none.
+    pub reason: String,
+    pub note: String,
+}
 
 /// What came of planning.
 #[derive(Clone, Copy)]
@@ -189,7 +206,7 @@ fn bounded(text: String) -> String {
     text.chars().take(TEXT_CHARACTERS_MAX).collect()
 }
 
-fn phase(conditions: &[crate::api::Condition], outcome: Outcome<'_>) -> Phase {
+fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
     let is = |kind, status| conditions.iter().any(|held| held.kind == kind && held.status == status);
     let Some(plan) = outcome.plan() else { return Phase::Refused };
     match (&plan.reason, plan.operation) {
@@ -247,4 +264,4 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
 }
 
 #[cfg(test)]
-pub(in crate::operator) mod tests;
+pub(crate) mod tests;

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
+use kvorum_core::types::MemberId;
+
 use super::conditions::Verdict;
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
-use crate::operator::observed::{Measured, Observed};
-use crate::operator::timing;
-use crate::types::MemberId;
+use crate::observed::{Measured, Observed};
+use crate::timing;
 
 /// Clocks that are farther apart are told of, as etcd does ...
 const CLOCKS_APART: Duration = Duration::from_secs(1);

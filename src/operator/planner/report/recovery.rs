@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-
-use super::Outcome;
-use crate::api::{
+use kvorum_api::{
     LogPosition, OperationKind, Recovered, RecoveryPlan, RecoveryStatus, RecoverySurvivor, RecoveryVerdict,
 };
-use crate::operator::observed::Observed;
-use crate::operator::plan::{Roster, record, record_change, take_back};
-use crate::operator::reason::{Reason, RecoveryStage};
-use crate::recovery::{self, LogId, Verdict};
+use kvorum_core::recovery::{self, LogId, Verdict};
+
+use super::Outcome;
+use crate::observed::Observed;
+use crate::plan::{Roster, record, record_change, take_back};
+use crate::reason::{Reason, RecoveryStage};
 
 /// As the schema bounds `status.recovery.history`.
 const HISTORY_MAX: usize = 16;

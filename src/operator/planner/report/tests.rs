@@ -6,24 +6,22 @@ mod network;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, KvorumClusterStatus, Phase};
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, LogIndex, MemberId};
+
 use super::{Outcome, report, unseen};
-use crate::api::{
-    ConditionReason, ConditionStatus, ConditionType, KvorumClusterSpec, KvorumClusterStatus, Phase,
+use crate::names::{Addressing, MemberName};
+use crate::observed::{
+    Agreement, Answer, Compared, Listed, MemberList, Observed, Process, ProcessState, Told,
 };
-use crate::operator::names::{Addressing, MemberName};
-use crate::operator::observed::{
-    Agreement, Answer, Compared, Confirmed, Identity, Listed, MemberList, Observed, Process, ProcessState,
-    Told,
-};
-use crate::operator::plan::plan;
-use crate::operator::settings::Settings;
-use crate::operator::validate::validate;
-use crate::operator::{Invalid, Report};
-use crate::recovery::Epoch;
-use crate::types::{ClusterId, LogIndex, MemberId};
+use crate::plan::plan;
+use crate::settings::Settings;
+use crate::validate::validate;
+use crate::{Invalid, Report};
 
 /// Three members, of which those in `silent` do not answer.
-pub(in crate::operator) fn look(silent: &[u32]) -> Observed {
+pub(crate) fn look(silent: &[u32]) -> Observed {
     let addressing = Addressing::Loopback { base_port: 20_000 };
     let names: Vec<_> = (0..3).map(|ordinal| MemberName::new("db", ordinal)).collect();
     let id = |name: &MemberName| MemberId(u64::from(name.ordinal()) + 1);
@@ -67,7 +65,7 @@ pub(in crate::operator) fn look(silent: &[u32]) -> Observed {
         led_away_since: None,
         node: Some("node-1".to_owned()),
     };
-    let mark = |name: &MemberName| crate::operator::DiskMark {
+    let mark = |name: &MemberName| crate::DiskMark {
         owner: "uid-1".to_owned(),
         cluster_id: Some(ClusterId(0xc1)),
         member_id: Some(id(name)),
@@ -80,29 +78,12 @@ pub(in crate::operator) fn look(silent: &[u32]) -> Observed {
         quarantined: None,
         retired: false,
     };
-    let disk = |name: &MemberName| crate::operator::Disk::usable(Some(mark(name)));
+    let disk = |name: &MemberName| crate::Disk::usable(Some(mark(name)));
     Observed {
-        cluster: Identity { name: "db".to_owned(), namespace: "prod".to_owned(), uid: "uid-1".to_owned() },
-        generation: 7,
-        spec: KvorumClusterSpec::default(),
-        deleting: false,
-        status: KvorumClusterStatus::default(),
-        now: jiff::Timestamp::UNIX_EPOCH,
         processes: names.iter().map(|name| (name.clone(), process(name))).collect(),
         disks: names.iter().map(|name| (name.clone(), disk(name))).collect::<BTreeMap<_, _>>(),
-        nodes: Default::default(),
-        nodes_hidden: None,
-        refused: Default::default(),
-        to_move: None,
-        registry: Default::default(),
-        confirmed: Confirmed::default(),
         answers: answers.collect(),
-        links: None,
-        measured: Vec::new(),
-        releases: Default::default(),
-        guards: BTreeMap::new(),
-        compared: None,
-        addressing,
+        ..Observed::empty()
     }
 }
 

@@ -1,12 +1,12 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
+use kvorum_core::types::MemberId;
 
 use super::*;
-use crate::operator::observed::{Measured, Observed};
-use crate::operator::report::tests::look;
-use crate::operator::settings::Settings;
-use crate::types::MemberId;
+use crate::observed::{Measured, Observed};
+use crate::report::tests::look;
+use crate::settings::Settings;
 
 fn timing(heartbeat: i32, election: i32) -> Timing {
     Timing { heartbeat_interval_ms: heartbeat, election_timeout_ms: election, ..Timing::default() }
@@ -112,7 +112,7 @@ fn rolled(mut running: Vec<Timing>, to: &Timing) -> Vec<Vec<(i32, i32)>> {
     let mut steps = vec![running.iter().map(pair).collect::<Vec<_>>()];
     loop {
         for (process, timing) in observed.processes.values_mut().zip(&running) {
-            let spec = crate::api::KvorumClusterSpec { timing: timing.clone(), ..observed.spec.clone() };
+            let spec = kvorum_api::KvorumClusterSpec { timing: timing.clone(), ..observed.spec.clone() };
             process.settings = Settings::of(&spec);
         }
         let next = staged(&observed);

@@ -1,9 +1,9 @@
 //! What is generated from the types is as Kubernetes and its readers need it.
 
+use kvorum_api::{ConditionType, KvorumClusterStatus, REPLICAS_MAX, RecoveryVerdict, crds, crds_yaml};
 use serde_json::{Value, json};
 
-use super::{ConditionType, KvorumClusterStatus, REPLICAS_MAX, RecoveryVerdict, crds, crds_yaml};
-use crate::operator::validate::document;
+use crate::validate::document;
 
 fn schema() -> Value {
     serde_json::to_value(crds()).expect("a CRD is JSON")
@@ -116,7 +116,7 @@ fn a_resource_that_nobody_looked_at_says_so() {
 
 #[test]
 fn the_samples_are_valid() {
-    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/manifests/samples");
+    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../manifests/samples");
     let mut read = 0;
     for entry in std::fs::read_dir(samples).expect("there are samples") {
         let path = entry.expect("the folder can be read").path();

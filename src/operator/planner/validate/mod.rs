@@ -9,13 +9,14 @@
 mod rules;
 mod schema;
 
-pub(super) use rules::quantity as bytes;
+use kvorum_api::{KvorumCluster, KvorumClusterSpec, Retention};
+#[doc(hidden)]
+pub use rules::quantity as bytes;
 use serde_json::Value;
 
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
 use super::timing;
-use crate::api::{KvorumCluster, KvorumClusterSpec, Retention};
 
 /// A spec that can be carried out.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,5 +88,7 @@ pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumClu
     if wrong.is_empty() { Ok(cluster) } else { Err(Invalid(wrong)) }
 }
 
+#[cfg(test)]
+mod api_tests;
 #[cfg(test)]
 mod tests;

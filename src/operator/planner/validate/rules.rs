@@ -1,6 +1,6 @@
 //! The twins of the CEL rules in `api::cluster`, word for word.
 
-use crate::api::{
+use kvorum_api::{
     AutoCompactionMode, Bootstrap, DiscoveryBootstrap, HEARTBEATS_PER_ELECTION_MIN, KvorumClusterSpec,
     NAME_CHARACTERS_MAX, PodSettings, SrvBootstrap,
 };
@@ -202,7 +202,7 @@ fn way(bootstrap: &Bootstrap) -> String {
 
 /// Bytes of a quantity as the schema's pattern allows it. Rounded, which is of no matter in
 /// comparing the sizes of disks.
-pub(in crate::operator) fn quantity(text: &str) -> Option<f64> {
+pub fn quantity(text: &str) -> Option<f64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let power: u32 = match &text[digits.len()..] {
         "" => 0,

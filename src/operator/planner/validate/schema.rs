@@ -5,9 +5,8 @@ use std::sync::LazyLock;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
+use kvorum_api::{GROUP, KvorumClusterSpec, VERSION, crds};
 use serde_json::Value;
-
-use crate::api::{GROUP, KvorumClusterSpec, VERSION, crds};
 
 /// Where a value stands and what it must be.
 struct Walk<'a> {

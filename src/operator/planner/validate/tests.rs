@@ -1,10 +1,10 @@
 //! Wrong documents and what is said of them; and that Rust and CEL say the same.
 
 use kube::core::cel::Validator;
+use kvorum_api::{KvorumCluster, crds};
 use serde_json::{Value, json};
 
 use super::document;
-use crate::api::{KvorumCluster, crds};
 
 /// A document with some fields of its spec set.
 fn with(spec: Value) -> Value {

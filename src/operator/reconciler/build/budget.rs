@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{CLUSTER_LABEL, LEAVING, ROLE_LABEL, VOTER, labels, match_labels, owned};
-use crate::operator::validate::Validated;
+use crate::validate::Validated;
 
 /// An integer `minAvailable` over the Pods of voters.
 ///

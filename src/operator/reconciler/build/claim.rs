@@ -7,9 +7,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{MEMBER_LABEL, annotations_of, labels};
-use crate::operator::names::MemberName;
-use crate::operator::observed::DiskMark;
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::DiskMark;
+use crate::validate::Validated;
 
 /// A claim named like its member. It has no owner: what deletes the resource must not delete data.
 pub fn claim(validated: &Validated, member: &MemberName, mark: &DiskMark) -> PersistentVolumeClaim {

@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::pod::{Image, SETTINGS, in_container, in_pod, port, some_list, some_map};
 use super::{DISCOVERY, labels, map, owned};
-use crate::operator::names::{DISCOVERY_PORT, discovery_name};
-use crate::operator::validate::Validated;
+use crate::names::{DISCOVERY_PORT, discovery_name};
+use crate::validate::Validated;
 
 /// Label of the Pod; its value is the cluster's name. It has no other of ours: it is no member.
 const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::operator::observed::DiskMark;
+use crate::observed::DiskMark;
 
 const OWNER: &str = "kvorum.dev/owner-uid";
 const CLUSTER_ID: &str = "kvorum.dev/cluster-id";

@@ -19,13 +19,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, 
 pub use budget::budget;
 pub use claim::claim;
 pub use discovery::{discovery_pod, discovery_service};
+pub use kvorum_planner::names::{CLUSTER_LABEL, selector};
 pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
 pub use pod::{HOLDS, Image, LED_AWAY_SINCE, METRICS_PORT, SETTINGS, USER, led_away_since, pod};
 pub use services::{client_service, headless_service};
 
 use super::names::Addressing;
 use super::validate::Validated;
-use crate::api::{GROUP, VERSION};
+use kvorum_api::{GROUP, VERSION};
 
 #[cfg(test)]
 mod tests;
@@ -35,9 +36,6 @@ pub const FIELD_MANAGER: &str = "kvorum-operator";
 
 /// The finalizer that holds a resource back until its disks have been dealt with.
 pub const FINALIZER: &str = "kvorum.dev/dismantle";
-
-/// Label of every object of a cluster; its value is the cluster's name.
-pub const CLUSTER_LABEL: &str = "kvorum.dev/cluster";
 
 /// Label of Pods and claims; its value is the member's name.
 pub const MEMBER_LABEL: &str = "kvorum.dev/member";
@@ -73,11 +71,6 @@ pub fn headless_name(cluster: &str) -> String {
 /// The Service that clients use.
 pub fn client_name(cluster: &str) -> String {
     format!("{cluster}-client")
-}
-
-/// The selector of everything that belongs to the cluster, as `kubectl --selector` takes it.
-pub fn selector(cluster: &str) -> String {
-    format!("{CLUSTER_LABEL}={cluster}")
 }
 
 fn labels(cluster: &str) -> BTreeMap<String, String> {

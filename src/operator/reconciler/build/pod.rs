@@ -13,10 +13,10 @@ use super::{
     CLUSTER_LABEL, LEARNER, LEAVING, MEMBER, MEMBER_LABEL, ROLE_LABEL, VOTER, addressing, headless_name,
     labels, match_labels, owned,
 };
-use crate::operator::arguments::{Place, arguments};
-use crate::operator::names::{CLIENT_PORT, PEER_PORT};
-use crate::operator::step::Launch;
-use crate::operator::validate::Validated;
+use crate::arguments::{Place, arguments};
+use crate::names::{CLIENT_PORT, PEER_PORT};
+use crate::step::Launch;
+use crate::validate::Validated;
 
 /// Where a member answers for its health and gives its metrics, in plain HTTP.
 pub const METRICS_PORT: u16 = 2381;

@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::{CLUSTER_LABEL, METRICS_PORT, ROLE_LABEL, VOTER, client_name, headless_name, labels, map, owned};
-use crate::operator::names::{CLIENT_PORT, PEER_PORT};
-use crate::operator::validate::Validated;
+use crate::names::{CLIENT_PORT, PEER_PORT};
+use crate::validate::Validated;
 
 /// Gives each member the name `MEMBER.SERVICE.NAMESPACE.svc`, also before it is ready: members
 /// become ready by talking to each other. By the names of its ports DNS has SRV records of the members,

@@ -1,14 +1,14 @@
 use insta::assert_yaml_snapshot;
 use k8s_openapi::api::core::v1::{EnvVar, Toleration};
+use kvorum_api::{KvorumClusterSpec, PodSettings};
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
 
 use super::*;
-use crate::api::{KvorumClusterSpec, PodSettings};
-use crate::operator::names::MemberName;
-use crate::operator::observed::DiskMark;
-use crate::operator::settings::Settings;
-use crate::operator::step::{Birth, Launch, Way};
-use crate::recovery::Epoch;
-use crate::types::{ClusterId, MemberId};
+use crate::names::MemberName;
+use crate::observed::DiskMark;
+use crate::settings::Settings;
+use crate::step::{Birth, Launch, Way};
 
 fn validated(spec: KvorumClusterSpec) -> Validated {
     Validated {

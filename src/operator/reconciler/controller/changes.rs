@@ -8,8 +8,8 @@ use kube::Resource;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher::{self, Event, watcher};
 
-use crate::operator::build::CLUSTER_LABEL;
-use crate::operator::platform::kubernetes::{ApiServer, Object};
+use crate::build::CLUSTER_LABEL;
+use crate::platform::kubernetes::{ApiServer, Object};
 
 /// The objects of clusters in one namespace, or in all, whenever something changes that `read` reads of them, and when
 /// they are gone. The pass that this calls for sees it.
@@ -72,7 +72,7 @@ mod tests {
     use kube::ResourceExt;
 
     use super::*;
-    use crate::operator::platform::kubernetes::news;
+    use crate::platform::kubernetes::news;
 
     fn pod(version: u32, phase: &str, host: Option<&str>) -> Pod {
         let mut pod = Pod::default();

@@ -8,6 +8,7 @@ use std::time::Duration;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
+use kvorum_core::clock::Clock;
 use rand::Rng;
 use serde_json::json;
 use tokio::time::timeout;
@@ -15,11 +16,10 @@ use tokio::time::timeout;
 use self::lease::{ACTS_FOR, LOOK_EVERY, Move, RENEW_EVERY, Seen};
 use super::Options;
 use super::metrics::Metrics;
-use crate::clock::Clock;
-use crate::operator::build::FIELD_MANAGER;
-use crate::operator::platform::kubernetes::{ApiServer, ServerClock};
-use crate::operator::reconcile::chain;
-use crate::operator::tenure::Tenure;
+use crate::build::FIELD_MANAGER;
+use crate::platform::kubernetes::{ApiServer, ServerClock};
+use crate::reconcile::chain;
+use crate::tenure::Tenure;
 
 /// An API server that needs longer for a Lease is asked anew.
 const CALL_WITHIN: Duration = Duration::from_secs(5);

@@ -9,10 +9,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use kvorum_core::types::to_listen_on;
 use tokio::net::TcpListener;
 
 use super::metrics::Metrics;
-use crate::types::to_listen_on;
 
 /// Ready: standing by for the Lease, or working with all there is to watch in view.
 #[derive(Clone, Default)]

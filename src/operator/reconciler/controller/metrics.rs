@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_api::{ConditionStatus, ConditionType, MemberHealth, MemberRole};
 use parking_lot::Mutex;
 use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
 };
 use tokio::time::Instant;
 
-use crate::api::{ConditionStatus, ConditionType, MemberHealth, MemberRole};
-use crate::operator::reconcile::Pass;
-use crate::operator::step::Step;
+use crate::reconcile::Pass;
+use crate::step::Step;
 
 /// The name of the one controller there is, as a label.
 const CONTROLLER: &str = "kvorumcluster";
@@ -150,7 +150,7 @@ impl Metrics {
 
     fn register(&self) -> Result<(), prometheus::Error> {
         let build = gauges("kvorum_operator_build_info", "The version that runs", &["version"])?;
-        build.with_label_values(&[crate::types::KVORUM_VERSION]).set(1);
+        build.with_label_values(&[kvorum_core::types::KVORUM_VERSION]).set(1);
         self.registry.register(Box::new(build))?;
         self.registry.register(Box::new(self.requests.clone()))?;
         self.registry.register(Box::new(self.request_seconds.clone()))?;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use clap::Args;
 
-use crate::operator::build::Image;
+use crate::build::Image;
 
 /// Settings of the operator in a Pod.
 #[derive(Args, Clone, Debug)]

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tower::{BoxError, Layer, Service};
 
 use super::metrics::Metrics;
-use crate::operator::platform::kubernetes::ServerClock;
+use crate::platform::kubernetes::ServerClock;
 
 /// How long an answer may take to begin: a little longer than an API server may, which may wait for webhooks. A
 /// machine that vanishes with a connection to it says nothing any more, and whoever waits for it would wait for as long

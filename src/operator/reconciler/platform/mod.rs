@@ -7,11 +7,12 @@ pub mod local;
 use std::future::Future;
 
 use jiff::Timestamp;
+pub use kvorum_planner::report::{Event, Report};
 
 use super::observed::Observed;
 use super::step::{Step, Surroundings};
 use super::validate::Validated;
-use crate::api::KvorumClusterStatus;
+use kvorum_api::KvorumClusterStatus;
 
 /// Where members run.
 ///
@@ -65,24 +66,6 @@ pub trait Platform: Send + Sync {
         &self,
         tell: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
-}
-
-/// What a pass makes known.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Report {
-    pub status: KvorumClusterStatus,
-    /// One for each step, and one whenever the reason to wait changes.
-    pub event: Option<Event>,
-}
-
-/// A line of the cluster's history.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    /// Something needs attention.
-    pub warning: bool,
-    /// One word: the kind of step, or why there is none.
-    pub reason: String,
-    pub note: String,
 }
 
 /// What went wrong while looking or acting.

@@ -3,14 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::bootstrap::identity::Plan;
-use crate::bootstrap::initial_cluster::InitialCluster;
-use crate::flags::{Scheme, TLS_LATER};
-use crate::types::MemberId;
+use kvorum_core::flags::{Scheme, TLS_LATER};
+use kvorum_core::types::MemberId;
+
+use crate::identity::Plan;
+use crate::initial_cluster::InitialCluster;
 
 /// All that is registered under one token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::bootstrap) struct Roster {
+pub(crate) struct Roster {
     /// How many members the cluster begins with.
     pub size: usize,
     /// In the order in which they were registered.
@@ -20,7 +21,7 @@ pub(in crate::bootstrap) struct Roster {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::bootstrap) struct Entry {
+pub(crate) struct Entry {
     /// As the registry spells it: a member ID in hex.
     pub id: String,
     /// `name=url,name=url`.
@@ -29,7 +30,7 @@ pub(in crate::bootstrap) struct Entry {
 
 /// This member's own entry.
 #[derive(Clone, Debug)]
-pub(in crate::bootstrap) struct Own {
+pub(crate) struct Own {
     pub id: MemberId,
     pub value: String,
 }
@@ -43,7 +44,7 @@ pub(super) enum Next {
 
 /// Why this token gives this member no cluster. Final.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::bootstrap) enum Refusal {
+pub(crate) enum Refusal {
     SizeNotFound,
     BadSize(String),
     /// It is for another number of members than this cluster is to begin with.

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use http::{Request, header};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
+use kvorum_client::{Protocol, Stream, Tls};
+use kvorum_core::flags::{HostUrl, Scheme};
 
-use crate::bootstrap::peer_http::PeerHttp;
-use crate::client::{Protocol, Stream, Tls};
-use crate::flags::{HostUrl, Scheme};
+use crate::peer_http::PeerHttp;
 
 /// Whether TLS can be spoken where the way needs it.
 pub(super) fn check(service: &HostUrl, proxy: Option<&HostUrl>) -> Result<(), String> {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::Full;
+use kvorum_core::flags::HostUrl;
 use serde::Deserialize;
 
 use super::roster::{self, Entry, Own, Refusal, Roster};
 use super::{Registry, ServiceUrl, Trouble, route};
-use crate::bootstrap::peer_http::{self, PeerHttp, Response};
-use crate::flags::HostUrl;
+use crate::peer_http::{self, PeerHttp, Response};
 
 /// How long one request may take, as in etcd.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ const INTERNAL: u64 = 300;
 
 const INDEX_HEADER: &str = "x-etcd-index";
 
-pub(in crate::bootstrap) struct RegistryV2<'a> {
+pub(crate) struct RegistryV2<'a> {
     http: &'a PeerHttp,
     url: &'a ServiceUrl,
     proxy: Option<&'a HostUrl>,
@@ -101,7 +101,7 @@ impl Registry for RegistryV2<'_> {
 impl<'a> RegistryV2<'a> {
     /// # Errors
     /// Says what is missing for a way that needs TLS.
-    pub(in crate::bootstrap) fn new(
+    pub(crate) fn new(
         http: &'a PeerHttp,
         url: &'a ServiceUrl,
         proxy: Option<&'a HostUrl>,

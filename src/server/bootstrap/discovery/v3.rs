@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use kvorum_client::{self as client, Client, Code, Names, Timeouts, Tls, User};
+use kvorum_proto::etcdserverpb as pb;
+
 use super::roster::{self, Entry, Own, Refusal, Roster};
 use super::{Registry, Trouble};
-use crate::client::{self, Client, Code, Names, Timeouts, Tls, User};
-use crate::proto::etcdserverpb as pb;
 
 const PREFIX: &str = "/_etcd/registry";
 
@@ -22,7 +23,7 @@ pub struct ServiceV3 {
     pub user: Option<User>,
 }
 
-pub(in crate::bootstrap) struct RegistryV3<'a> {
+pub(crate) struct RegistryV3<'a> {
     service: &'a ServiceV3,
     client: Client,
 }
@@ -30,7 +31,7 @@ pub(in crate::bootstrap) struct RegistryV3<'a> {
 impl<'a> RegistryV3<'a> {
     /// # Errors
     /// Names the endpoint that is none, or the file that TLS cannot be spoken with.
-    pub(in crate::bootstrap) fn new(service: &'a ServiceV3, names: &Names) -> Result<Self, String> {
+    pub(crate) fn new(service: &'a ServiceV3, names: &Names) -> Result<Self, String> {
         let ServiceV3 { endpoints, timeouts, tls, user, .. } = service;
         if tls.by_default {
             tls.check().map_err(|problem| format!("TLS to the discovery service: {problem}"))?;
@@ -67,7 +68,7 @@ impl Registry for RegistryV3<'_> {
         let request = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
         let mut answer = self.client.range(&request).await.map_err(trouble)?;
         answer.kvs.sort_by_key(|kv| kv.create_revision);
-        let entry = |kv: crate::proto::mvccpb::KeyValue| {
+        let entry = |kv: kvorum_proto::mvccpb::KeyValue| {
             let key = String::from_utf8_lossy(&kv.key).trim().to_owned();
             let value = String::from_utf8_lossy(&kv.value).trim().to_owned();
             let id = key.rsplit('/').next().unwrap_or_default().to_owned();

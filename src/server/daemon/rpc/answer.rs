@@ -3,14 +3,16 @@
 use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kvorum_core::membership::{Alarm, AlarmKind, Member};
+use kvorum_proto::{etcdserverpb as pb, mvccpb};
+use kvorum_state::mvcc::{
+    DeleteResult, Event, EventKind, KeyValue, OpResult, PutResult, RangeResult, TxnResult,
+};
 use prost::Message;
 use tonic::Status;
 
 use super::grpc;
 use super::header;
-use crate::membership::{Alarm, AlarmKind, Member};
-use crate::mvcc::{DeleteResult, Event, EventKind, KeyValue, OpResult, PutResult, RangeResult, TxnResult};
-use crate::proto::{etcdserverpb as pb, mvccpb};
 
 type Header = Option<pb::ResponseHeader>;
 

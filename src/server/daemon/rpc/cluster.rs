@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kvorum_bootstrap::ids;
+use kvorum_core::membership::{Change, Member, Refusal};
+use kvorum_core::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER, MEMBERSHIP_HEADER, MemberId};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_raft::{Condition, Handle};
+use kvorum_state::apply::{Command, Outcome};
 use tonic::Status;
 
 use super::gate::Gate;
 use super::grpc::Reply;
 use super::header::Headers;
 use super::{answer, parse, status};
-use crate::apply::{Command, Outcome};
-use crate::bootstrap::ids;
-use crate::membership::{Change, Member, Refusal};
-use crate::proto::etcdserverpb as pb;
-use crate::raft::{Condition, Handle};
-use crate::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER, MEMBERSHIP_HEADER, MemberId};
 
 const MEMBERSHIP: HeaderName = HeaderName::from_static(MEMBERSHIP_HEADER);
 const IF_MEMBERSHIP: HeaderName = HeaderName::from_static(IF_MEMBERSHIP_HEADER);

@@ -5,16 +5,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::HeaderMap;
+use kvorum_core::clock::Clock;
+use kvorum_core::types::MemberId;
+use kvorum_raft::Handle;
+use kvorum_state::apply::State;
+use kvorum_state::watch::{CloseReason, Requests};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use tonic::Status;
 
 use super::status;
-use crate::apply::State;
-use crate::clock::Clock;
-use crate::raft::Handle;
-use crate::types::MemberId;
-use crate::watch::{CloseReason, Requests};
 
 /// A client that sends `hasleader: true` would rather have an error than wait for a leader.
 const REQUIRE_LEADER: &str = "hasleader";

@@ -16,12 +16,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::Stream;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body::{Body as _, Frame};
+use kvorum_telemetry::metrics::{Metrics, RpcKind, RpcMetrics};
 use prometheus::IntCounter;
 use prost::Message;
 use tonic::{Code, Status};
 
 use super::status;
-use crate::telemetry::metrics::{Metrics, RpcKind, RpcMetrics};
 
 /// Bytes before each message: the compression flag and the length.
 const PREFIX_BYTES: usize = 5;
@@ -444,7 +444,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::etcdserverpb::PutRequest;
+    use kvorum_proto::etcdserverpb::PutRequest;
 
     fn message(value: &'static str) -> (PutRequest, Bytes) {
         let message = PutRequest { key: "k".into(), value: value.into(), ..Default::default() };
@@ -506,7 +506,7 @@ mod tests {
 
     #[test]
     fn what_is_nested_too_deeply_is_refused_in_one_sentence() {
-        use crate::proto::etcdserverpb::{RequestOp, TxnRequest, request_op::Request};
+        use kvorum_proto::etcdserverpb::{RequestOp, TxnRequest, request_op::Request};
         let around = |inner| {
             let op = RequestOp { request: Some(Request::RequestTxn(inner)) };
             TxnRequest { success: vec![op], ..Default::default() }

@@ -1,9 +1,9 @@
 //! The header of every answer.
 
-use crate::apply::State;
-use crate::proto::etcdserverpb as pb;
-use crate::raft::Handle;
-use crate::types::{ClusterId, MemberId, Revision};
+use kvorum_core::types::{ClusterId, MemberId, Revision};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_raft::Handle;
+use kvorum_state::apply::State;
 
 /// What headers are made of.
 #[derive(Clone)]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use futures::Stream;
 use futures::StreamExt;
 use http::HeaderMap;
+use kvorum_proto::health::health_check_response::ServingStatus;
+use kvorum_proto::health::{HealthCheckRequest, HealthCheckResponse};
 use tonic::Status;
 
 use super::gate::Gate;
 use super::grpc::Reply;
-use crate::proto::health::health_check_response::ServingStatus;
-use crate::proto::health::{HealthCheckRequest, HealthCheckResponse};
 
 pub(super) struct Health {
     pub(super) gate: Arc<Gate>,

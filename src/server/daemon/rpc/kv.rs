@@ -9,6 +9,12 @@ use std::time::Instant;
 
 use futures::Stream;
 use http::HeaderMap;
+use kvorum_core::types::Revision;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_raft::{Error, Handle};
+use kvorum_state::apply::{Command, Outcome};
+use kvorum_state::mvcc::{self, KeyRange, Op, RangeOp, RangeResult, Store, TxnOp, TxnResult};
+use kvorum_telemetry::metrics::Metrics;
 use prometheus::IntGauge;
 use prost::Message;
 use tokio::sync::Semaphore;
@@ -20,12 +26,6 @@ use super::grpc::{Encoded, Reply, frame};
 use super::header::Headers;
 use super::quota::{self, Quota};
 use super::{answer, parse, status};
-use crate::apply::{Command, Outcome};
-use crate::mvcc::{self, KeyRange, Op, RangeOp, RangeResult, Store, TxnOp, TxnResult};
-use crate::proto::etcdserverpb as pb;
-use crate::raft::{Error, Handle};
-use crate::telemetry::metrics::Metrics;
-use crate::types::Revision;
 
 /// So few keys are read in place, which takes a tenth of a millisecond at most, ...
 const KEYS_READ_IN_PLACE: usize = 500;

@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::HeaderMap;
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::types::{CLUSTER_VERSION, ETCD_VERSION, MemberId, Revision};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_raft::{self as raft, Handle};
+use kvorum_state::apply::{Command, Outcome};
+use kvorum_state::mvcc::HashKv;
+use kvorum_telemetry::metrics::{Metrics, Seconds};
 use tonic::Status;
 
 use super::gate::Gate;
 use super::grpc::Reply;
 use super::header::Headers;
 use super::{answer, status};
-use crate::apply::{Command, Outcome};
-use crate::membership::{Alarm, AlarmKind};
-use crate::mvcc::HashKv;
-use crate::proto::etcdserverpb as pb;
-use crate::raft::{self, Handle};
-use crate::telemetry::metrics::{Metrics, Seconds};
-use crate::types::{CLUSTER_VERSION, ETCD_VERSION, MemberId, Revision};
 
 pub(super) struct Maintenance {
     pub(super) gate: Arc<Gate>,

@@ -30,16 +30,15 @@ use axum::body::Body;
 use axum::routing::{any, post};
 use futures::Stream;
 use http::{HeaderMap, Request, Response};
+use kvorum_core::clock::Clock;
+use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_raft::Handle;
+use kvorum_state::apply::State;
+use kvorum_state::watch::Hub;
+use kvorum_telemetry::metrics::{Metrics, RpcKind};
 use prost::Message;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-
-use crate::apply::State;
-use crate::clock::Clock;
-use crate::raft::Handle;
-use crate::telemetry::metrics::{Metrics, RpcKind};
-use crate::types::{ClusterId, MemberId};
-use crate::watch::Hub;
 
 use self::cluster::Cluster;
 use self::gate::Gate;

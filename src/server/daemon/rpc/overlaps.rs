@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mvcc::{KeyRange, Op};
+use kvorum_state::mvcc::{KeyRange, Op};
 
 /// A key is put twice, or put and deleted.
 #[derive(Debug, PartialEq, Eq)]
@@ -127,8 +127,8 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     use super::*;
-    use crate::mvcc::{DeleteOp, PutOp, TxnOp};
-    use crate::types::LeaseId;
+    use kvorum_core::types::LeaseId;
+    use kvorum_state::mvcc::{DeleteOp, PutOp, TxnOp};
 
     fn put(key: impl Into<Bytes>) -> Op {
         Op::Put(PutOp {

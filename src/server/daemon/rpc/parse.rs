@@ -2,14 +2,14 @@
 //! (its `v3rpc/key.go`). After this file no field is doubtful.
 
 use bytes::Bytes;
+use kvorum_core::flags::HostUrl;
+use kvorum_core::types::Revision;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_state::apply::codec;
+use kvorum_state::mvcc::{DeleteOp, KeyRange, Op, PutOp, RangeOp, Sort, SortTarget, TxnOp};
+use kvorum_state::watch;
 
 use super::overlaps;
-use crate::apply::codec;
-use crate::flags::HostUrl;
-use crate::mvcc::{DeleteOp, KeyRange, Op, PutOp, RangeOp, Sort, SortTarget, TxnOp};
-use crate::proto::etcdserverpb as pb;
-use crate::types::Revision;
-use crate::watch;
 
 /// Why a request is refused before anything is done for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,14 +1,14 @@
 //! The space quota, `--quota-backend-bytes`: a write that would not fit is refused before it is proposed, and the
 //! NOSPACE alarm makes every member refuse writes until somebody clears it (etcd's `v3rpc/quota.go`).
 
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::types::MemberId;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_raft::Handle;
+use kvorum_state::apply::{Command, Rejection, State};
 use tonic::Status;
 
 use super::status;
-use crate::apply::{Command, Rejection, State};
-use crate::membership::{Alarm, AlarmKind};
-use crate::proto::etcdserverpb as pb;
-use crate::raft::Handle;
-use crate::types::MemberId;
 
 /// What etcd counts for a key beside key and value.
 const KEY_OVERHEAD_BYTES: u64 = 256;

@@ -1,13 +1,13 @@
 //! Every error that a client can meet, with the code and the very text that etcd gives it: clients tell
 //! errors apart by the text.
 
+use kvorum_core::membership::Refusal;
+use kvorum_raft as raft;
+use kvorum_state::apply::Rejection;
+use kvorum_state::mvcc;
 use tonic::{Code, Status};
 
 use super::parse::Invalid;
-use crate::apply::Rejection;
-use crate::membership::Refusal;
-use crate::mvcc;
-use crate::raft;
 
 /// All texts of the server carry this in front.
 fn etcdserver(code: Code, text: &str) -> Status {

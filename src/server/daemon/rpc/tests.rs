@@ -1,13 +1,13 @@
 //! The checks of requests, row by row, and the framing.
 
 use bytes::Bytes;
+use kvorum_core::types::Revision;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_state::mvcc::{KeyRange, KeyValue, RangeResult, Sort, SortTarget};
 use pb::request_op::Request;
 use prost::Message;
 
 use super::parse::{self, Invalid};
-use crate::mvcc::{KeyRange, KeyValue, RangeResult, Sort, SortTarget};
-use crate::proto::etcdserverpb as pb;
-use crate::types::Revision;
 
 fn put(key: &'static str) -> pb::RequestOp {
     let put = pb::PutRequest { key: key.into(), ..Default::default() };

@@ -12,6 +12,11 @@ use std::time::Duration;
 use axum::body::Body;
 use futures::Stream;
 use http::{Request, Response};
+use kvorum_core::clock::{Clock, Sleep};
+use kvorum_core::types::Revision;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_state::mvcc::Store;
+use kvorum_state::watch::{self, CatchUp, CaughtUp, CloseReason, Hub, Message, Next, Requests, WatchId};
 use prometheus::IntCounter;
 use prost::Message as _;
 use rand::Rng;
@@ -22,11 +27,6 @@ use super::gate::{Gate, Registered};
 use super::grpc::{self, Messages, Meter};
 use super::header::Headers;
 use super::{answer, parse, status};
-use crate::clock::{Clock, Sleep};
-use crate::mvcc::Store;
-use crate::proto::etcdserverpb as pb;
-use crate::types::Revision;
-use crate::watch::{self, CatchUp, CaughtUp, CloseReason, Hub, Message, Next, Requests, WatchId};
 
 /// The shortest interval between two progress messages of a watcher.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);

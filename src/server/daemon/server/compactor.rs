@@ -7,14 +7,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::clock::Clock;
+use kvorum_core::types::Revision;
+use kvorum_raft::{self as raft, Handle};
+use kvorum_state::apply::{Command, Rejection};
+use kvorum_state::mvcc::Store;
 use tokio::time::Instant;
 
 use super::config::AutoCompaction;
-use crate::apply::{Command, Rejection};
-use crate::clock::Clock;
-use crate::mvcc::Store;
-use crate::raft::{self, Handle};
-use crate::types::Revision;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// Parts into which a period (an hour at most) is divided.

@@ -10,12 +10,12 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
-use crate::bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
-use crate::client::{Identity, Timeouts, Tls, User};
-use crate::flags::{self, Asked, GoDuration, HostUrl, Note, Settings};
-use crate::telemetry::logs;
-use crate::types::{ETCD_VERSION, KVORUM_VERSION, why_not_served};
+use kvorum_bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
+use kvorum_bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
+use kvorum_client::{Identity, Timeouts, Tls, User};
+use kvorum_core::flags::{self, Asked, GoDuration, HostUrl, Note, Settings};
+use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, why_not_served};
+use kvorum_telemetry::logs;
 
 /// An election timeout above this is refused, in milliseconds.
 const ELECTION_MS_MAX: u64 = 50_000;

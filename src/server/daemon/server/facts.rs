@@ -4,16 +4,15 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
+use kvorum_core::membership::Alarm;
+use kvorum_core::types::MemberId;
+use kvorum_raft::{self as raft, Handle};
+use kvorum_state::apply::State;
+use kvorum_state::mvcc::{Event, EventKind};
+use kvorum_state::watch::Hub;
+use kvorum_telemetry::health::Facts;
+use kvorum_telemetry::metrics::Metrics;
 use tokio_util::sync::CancellationToken;
-
-use crate::apply::State;
-use crate::membership::Alarm;
-use crate::mvcc::{Event, EventKind};
-use crate::raft::{self, Handle};
-use crate::telemetry::health::Facts;
-use crate::telemetry::metrics::Metrics;
-use crate::types::MemberId;
-use crate::watch::Hub;
 
 /// How often a member that runs looks at itself for a probe that waits.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

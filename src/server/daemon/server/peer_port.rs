@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use kvorum_raft::{Handle, PREFACE};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::port::{Http, Stage, accept, serve_connection};
-use crate::raft::{Handle, PREFACE};
 
 /// A connection must say what it is within this time.
 const PREFACE_WAIT_MAX: Duration = Duration::from_secs(10);

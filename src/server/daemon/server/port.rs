@@ -10,14 +10,14 @@ use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
+use kvorum_core::flags::HostUrl;
+use kvorum_core::types::to_listen_on;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::config::{Keepalive, SocketOptions};
-use crate::flags::HostUrl;
-use crate::types::to_listen_on;
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
 /// opens thousands of watches on one stream sends many (h2 0.4.16 and later).

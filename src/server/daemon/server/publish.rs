@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use crate::apply::{Command, State};
-use crate::membership::Member;
-use crate::raft::Handle;
-use crate::types::{CLUSTER_VERSION, MemberId};
+use kvorum_core::membership::Member;
+use kvorum_core::types::{CLUSTER_VERSION, MemberId};
+use kvorum_raft::Handle;
+use kvorum_state::apply::{Command, State};
 
 /// Pause after a proposal that did not get through; the cluster may have no leader yet.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -8,6 +8,17 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use axum::Router;
+use kvorum_bootstrap::{self as bootstrap, Founding, Identity, Standing};
+use kvorum_client::{Link, Measured, Names};
+use kvorum_core::clock::{Clock, SystemClock, WallClock};
+use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
+use kvorum_raft::{self as raft, Handle};
+use kvorum_state::apply::{Applier, State};
+use kvorum_state::watch::Hub;
+use kvorum_storage::{self as storage, Checkpoints, DataDir, wal};
+use kvorum_telemetry::health::{self, Facts, Latest};
+use kvorum_telemetry::http_guard::{Guard, guarded};
+use kvorum_telemetry::metrics::Metrics;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -18,18 +29,7 @@ use super::facts::{Running, count_events, count_leader_changes};
 use super::peer_port::PeerPort;
 use super::port::{self, Http, Stage};
 use super::publish;
-use crate::apply::{Applier, State};
-use crate::bootstrap::{self, Founding, Identity, Standing};
-use crate::client::{Link, Measured, Names};
-use crate::clock::{Clock, SystemClock, WallClock};
-use crate::raft::{self, Handle};
 use crate::rpc;
-use crate::storage::{self, Checkpoints, DataDir, wal};
-use crate::telemetry::health::{self, Facts, Latest};
-use crate::telemetry::http_guard::{Guard, guarded};
-use crate::telemetry::metrics::Metrics;
-use crate::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
-use crate::watch::Hub;
 
 /// How long connections may take to finish once the server stops.
 const DRAIN_MAX: Duration = Duration::from_secs(3);

@@ -4,9 +4,10 @@
 use std::ops::Range;
 use std::path::Path;
 
+use kvorum_storage::fs::{Disk, File, Fs, Space};
+
 use super::shared::Sending;
 use super::*;
-use crate::storage::fs::{Disk, File, Fs, Space};
 
 /// The real disk until `broken` is set; then no sync succeeds.
 #[derive(Clone, Default)]

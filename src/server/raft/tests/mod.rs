@@ -19,16 +19,16 @@ mod far;
 mod fault;
 
 use super::*;
-use crate::apply::{Applier, Command, State};
-use crate::clock::WallClock;
-use crate::membership::{Change, Member, Refusal};
-use crate::mvcc::{KeyRange, PutOp, RangeOp};
-use crate::recovery::Epoch;
-use crate::storage::Checkpoints;
-use crate::storage::fs::{Disk, Fs};
-use crate::storage::wal::{self, Wal};
-use crate::telemetry::metrics::Metrics;
-use crate::types::{ClusterId, LeaseId, LogIndex, MemberId, Revision, Term};
+use kvorum_core::clock::WallClock;
+use kvorum_core::membership::{Change, Member, Refusal};
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, LeaseId, LogIndex, MemberId, Revision, Term};
+use kvorum_state::apply::{Applier, Command, State};
+use kvorum_state::mvcc::{KeyRange, PutOp, RangeOp};
+use kvorum_storage::Checkpoints;
+use kvorum_storage::fs::{Disk, Fs};
+use kvorum_storage::wal::{self, Wal};
+use kvorum_telemetry::metrics::Metrics;
 
 /// Far above what anything here takes, for machines that are busy.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -17,9 +17,9 @@ use super::lag::Lag;
 use super::message::{Link, Reply, Request};
 use super::network::{network_error, rpc_error};
 use super::notice::{Cadence, HOLD};
-use crate::raft::peers::Peer;
-use crate::raft::shared::Shared;
-use crate::raft::types::TypeConfig;
+use crate::peers::Peer;
+use crate::shared::Shared;
+use crate::types::TypeConfig;
 
 /// Appends under way at once, each of about 1 MiB at most. Deeper pipelines only make batches
 /// smaller: what does not fit waits in the log and goes out together.
@@ -246,9 +246,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
                 }
                 Ok(Some(result))
             }
-            other => Err(crate::raft::codec::bad(format!(
-                "{other:?} came where the answer to an append was expected"
-            ))),
+            other => {
+                Err(crate::codec::bad(format!("{other:?} came where the answer to an append was expected")))
+            }
         }
     }
 }

@@ -13,9 +13,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use super::dial::{Connection, dial};
 use super::frame::Frame;
 use super::message::{Link, Reply, Request};
-use crate::raft::peers::Peer;
-use crate::raft::probes::Measurement;
-use crate::raft::shared::Shared;
+use crate::peers::Peer;
+use crate::probes::Measurement;
+use crate::shared::Shared;
 
 const REDIAL_FIRST: Duration = Duration::from_millis(25);
 /// As often as etcd dials, so that a member that restarts is met within a heartbeat or two.
@@ -26,21 +26,21 @@ type Waiter = oneshot::Sender<Reply>;
 
 /// The asking end; cheap to clone.
 #[derive(Clone)]
-pub(in crate::raft) struct Control {
+pub(crate) struct Control {
     requests: mpsc::UnboundedSender<(Request, Waiter)>,
     up: watch::Receiver<bool>,
     called: Arc<Notify>,
 }
 
 /// The end that owns the connection.
-pub(in crate::raft) struct ControlQueue {
+pub(crate) struct ControlQueue {
     requests: mpsc::UnboundedReceiver<(Request, Waiter)>,
     up: watch::Sender<bool>,
     called: Arc<Notify>,
 }
 
 impl Control {
-    pub(in crate::raft) fn new() -> (Self, ControlQueue) {
+    pub(crate) fn new() -> (Self, ControlQueue) {
         let (to_link, requests) = mpsc::unbounded_channel();
         let (set_up, up) = watch::channel(false);
         let called = Arc::new(Notify::new());
@@ -57,16 +57,16 @@ impl Control {
     ///
     /// # Errors
     /// `NotConnected` while the link is down, `TimedOut`, or what broke the link while we waited.
-    pub(in crate::raft) async fn request(&self, request: Request, within: Duration) -> io::Result<Reply> {
+    pub(crate) async fn request(&self, request: Request, within: Duration) -> io::Result<Reply> {
         timeout(within, self.ask(request)).await.map_err(|_| self.late())?
     }
 
-    pub(in crate::raft) fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         *self.up.borrow()
     }
 
     /// Resolves when the link is up, or down.
-    pub(in crate::raft) async fn until(&self, up: bool) {
+    pub(crate) async fn until(&self, up: bool) {
         // A peer that is closed has no link any more, which is down for good.
         if self.up.clone().wait_for(|is_up| *is_up == up).await.is_err() && up {
             std::future::pending().await
@@ -95,7 +95,7 @@ fn closed() -> io::Error {
 }
 
 impl ControlQueue {
-    pub(in crate::raft) fn run(mut self, shared: &Arc<Shared>, peer: &Arc<Peer>) {
+    pub(crate) fn run(mut self, shared: &Arc<Shared>, peer: &Arc<Peer>) {
         let (for_task, peer_for_task) = (Arc::clone(shared), Arc::clone(peer));
         peer.spawn(shared, async move { self.keep_up(&for_task, &peer_for_task).await });
     }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use kvorum_core::dial;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
@@ -13,10 +14,9 @@ use tokio::time::timeout;
 use super::PREFACE;
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Hello, Link, Welcome};
-use crate::dial;
-use crate::raft::Timing;
-use crate::raft::peers::Peer;
-use crate::raft::shared::Shared;
+use crate::Timing;
+use crate::peers::Peer;
+use crate::shared::Shared;
 
 /// An established connection.
 pub(super) struct Connection {

@@ -10,19 +10,19 @@ use tokio::time::Instant;
 
 use super::dial::{Connection, dial};
 use super::message::{Link, Propose, Refused};
-use crate::raft::peers::Peer;
-use crate::raft::proposals::Outgoing;
-use crate::raft::shared::Shared;
+use crate::peers::Peer;
+use crate::proposals::Outgoing;
+use crate::shared::Shared;
 
 /// A frame ends behind the proposal that brings it here: what waited for a leader together may be more than one holds.
 const FRAME_BYTES: usize = 1 << 20;
 
 /// The proposing end.
 #[derive(Clone)]
-pub(in crate::raft) struct Forward(mpsc::UnboundedSender<Batch>);
+pub(crate) struct Forward(mpsc::UnboundedSender<Batch>);
 
 /// The end that owns the connection.
-pub(in crate::raft) struct ForwardQueue {
+pub(crate) struct ForwardQueue {
     batches: mpsc::UnboundedReceiver<Batch>,
     /// The term of the last batch that went out.
     term: u64,
@@ -35,13 +35,13 @@ struct Batch {
 }
 
 impl Forward {
-    pub(in crate::raft) fn new() -> (Self, ForwardQueue) {
+    pub(crate) fn new() -> (Self, ForwardQueue) {
         let (to_link, batches) = mpsc::unbounded_channel();
         (Self(to_link), ForwardQueue { batches, term: 0 })
     }
 
     /// Sends them once. What surely did not arrive is given back as refused.
-    pub(in crate::raft) fn send(&self, shared: &Shared, term: u64, proposals: Vec<Outgoing>) {
+    pub(crate) fn send(&self, shared: &Shared, term: u64, proposals: Vec<Outgoing>) {
         if let Err(mpsc::error::SendError(batch)) = self.0.send(Batch { term, proposals }) {
             give_back(shared, &batch);
         }
@@ -53,7 +53,7 @@ fn give_back(shared: &Shared, batch: &Batch) {
 }
 
 impl ForwardQueue {
-    pub(in crate::raft) fn run(mut self, shared: &Arc<Shared>, peer: &Arc<Peer>) {
+    pub(crate) fn run(mut self, shared: &Arc<Shared>, peer: &Arc<Peer>) {
         let (for_task, peer_for_task) = (Arc::clone(shared), Arc::clone(peer));
         peer.spawn(shared, async move { self.carry(&for_task, &peer_for_task).await });
     }

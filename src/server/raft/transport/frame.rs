@@ -14,7 +14,7 @@ use prometheus::IntCounter;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::OwnedWriteHalf;
 
-use crate::raft::codec::bad;
+use crate::codec::bad;
 
 /// Far above anything sent (an append is about 1 MiB, or one entry): a longer one is not a frame.
 const LENGTH_MAX: usize = 1 << 30;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::raft::shared::Shared;
+use crate::shared::Shared;
 
 /// For so long it may lack what would have been dropped of the log otherwise: most catch up within seconds.
 const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 30 });

@@ -6,17 +6,17 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::MemberId;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
 
 use super::frame::{Frame, put_frame};
-use crate::raft::codec::{self, bad, get_u8, get_u32, get_u64};
-use crate::raft::failover::Leadership;
-use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
-use crate::recovery::Epoch;
-use crate::types::MemberId;
+use crate::codec::{self, bad, get_u8, get_u32, get_u64};
+use crate::failover::Leadership;
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Which link a connection is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub(super) enum Welcome {
 }
 
 #[derive(Debug)]
-pub(in crate::raft) enum Request {
+pub(crate) enum Request {
     Append(AppendEntriesRequest<TypeConfig>),
     Vote(VoteRequest<TypeConfig>),
     PreVote(VoteRequest<TypeConfig>),
@@ -73,7 +73,7 @@ pub(in crate::raft) enum Request {
 }
 
 #[derive(Debug)]
-pub(in crate::raft) enum Reply {
+pub(crate) enum Reply {
     Append(StreamAppendResult<TypeConfig>),
     Vote(VoteResponse<TypeConfig>),
     /// Whether the target took the leadership on.

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
+use kvorum_core::membership::Member;
+use kvorum_core::types::MemberId;
 use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -18,23 +20,21 @@ use openraft::raft::{
 use super::append::Append;
 use super::message::{Reply, Request};
 use super::snapshot;
-use crate::membership::Member;
-use crate::raft::checkpoint::SnapshotData;
-use crate::raft::codec::bad;
-use crate::raft::peers::Peer;
-use crate::raft::shared::Shared;
-use crate::raft::types::{Snapshot, TypeConfig, Vote};
-use crate::types::MemberId;
+use crate::checkpoint::SnapshotData;
+use crate::codec::bad;
+use crate::peers::Peer;
+use crate::shared::Shared;
+use crate::types::{Snapshot, TypeConfig, Vote};
 
 /// Pauses of openraft between attempts that failed although the peer could be reached.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// Makes openraft's clients.
-pub(in crate::raft) struct Network(pub Arc<Shared>);
+pub(crate) struct Network(pub Arc<Shared>);
 
 /// openraft's client for one peer and one purpose.
-pub(in crate::raft) struct Client {
+pub(crate) struct Client {
     shared: Arc<Shared>,
     peer: Arc<Peer>,
     appends: Appends,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
+use kvorum_core::types::MemberId;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,11 +20,10 @@ use super::dial::tune;
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Hello, Link, Propose, Refused, Reply, Request, Welcome};
 use super::{PREFACE, snapshot};
-use crate::raft::codec::bad;
-use crate::raft::shared::Shared;
-use crate::raft::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
-use crate::raft::{change, failover, found, leadership, read_index};
-use crate::types::MemberId;
+use crate::codec::bad;
+use crate::shared::Shared;
+use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
+use crate::{change, failover, found, leadership, read_index};
 
 /// Control requests that one peer may have under way here.
 const REQUESTS_MAX: usize = 256;
@@ -34,7 +34,7 @@ const STRANGERS_MAX: usize = 1000;
 type Reader = FrameReader<OwnedReadHalf>;
 
 /// Serves a connection until it breaks, its peer is removed, or we stop.
-pub(in crate::raft) async fn serve(shared: Arc<Shared>, stream: TcpStream) {
+pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream) {
     let address = stream.peer_addr().ok();
     if let Err(error) = greet_and_serve(&shared, stream).await
         && error.kind() != io::ErrorKind::UnexpectedEof
@@ -267,7 +267,7 @@ async fn serve_forward(
 
 /// Hands a proposal to openraft, for the log of this `term` only. `refused` is called when it
 /// certainly did not and will not get into the log.
-pub(in crate::raft) async fn write(
+pub(crate) async fn write(
     raft: &Raft,
     term: u64,
     proposal: Bytes,

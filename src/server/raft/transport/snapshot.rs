@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use kvorum_storage::checkpoint::{CheckpointFile, CheckpointWriter};
+use kvorum_telemetry::metrics::SnapshotMetrics;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -13,13 +15,11 @@ use tokio::time::timeout;
 use super::dial::dial;
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Link, Reply, SnapshotPart};
-use crate::raft::checkpoint::{self, SnapshotData};
-use crate::raft::codec::{self, bad};
-use crate::raft::peers::Peer;
-use crate::raft::shared::{Sending, Shared};
-use crate::raft::types::{Snapshot, SnapshotMeta, Vote};
-use crate::storage::checkpoint::{CheckpointFile, CheckpointWriter};
-use crate::telemetry::metrics::SnapshotMetrics;
+use crate::checkpoint::{self, SnapshotData};
+use crate::codec::{self, bad};
+use crate::peers::Peer;
+use crate::shared::{Sending, Shared};
+use crate::types::{Snapshot, SnapshotMeta, Vote};
 
 const PIECE_BYTES: usize = 1 << 20;
 /// A receiver that takes no piece for so long is not going to.

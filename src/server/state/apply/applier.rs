@@ -7,14 +7,15 @@
 use std::io;
 use std::sync::Arc;
 
+use kvorum_core::membership::{AlarmKind, Member, Members};
+use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
+
 use super::checkpoint::{Checkpoint, RestoreError, Restored};
 use super::command::{Command, Envelope};
 use super::outcome::{Outcome, Rejection};
 use super::proposals::Proposals;
 use super::state::{Cluster, State};
-use crate::membership::{AlarmKind, Member, Members};
 use crate::mvcc::{Event, IsAwaited, Leases, Op, TxnOp, WriteTxn};
-use crate::types::{LeaseId, LogIndex, Revision, Term};
 
 /// What applying one entry came to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,11 +19,11 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
+use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 
 use super::proposals::{Proposals, Run, WORDS};
 use super::state::Cluster;
 use crate::mvcc::{Frozen, HashKv, Rebuilt};
-use crate::types::{LogIndex, MemberId, Revision, Term};
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
 const VERSION: u32 = 1;

@@ -4,16 +4,16 @@
 //! requests into operations by the same functions, after its own checks.
 
 use bytes::Bytes;
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::types::{LeaseId, MemberId, Revision};
+use kvorum_proto::command::{self as proto, envelope};
+use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 
 use super::command::{Command, DecodeError, Envelope, ProposalId};
-use crate::membership::{Alarm, AlarmKind};
 use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, RangeOp, Sort, SortTarget, TxnOp,
 };
-use crate::proto::command::{self as proto, envelope};
-use crate::proto::etcdserverpb as pb;
-use crate::types::{LeaseId, MemberId, Revision};
 
 impl Envelope {
     /// The bytes that the log carries.
@@ -157,7 +157,7 @@ fn put_to_proto(op: &PutOp) -> pb::PutRequest {
     }
 }
 
-pub(crate) fn put_from_proto(op: pb::PutRequest) -> PutOp {
+pub fn put_from_proto(op: pb::PutRequest) -> PutOp {
     PutOp {
         key: op.key,
         value: op.value,
@@ -173,7 +173,7 @@ fn delete_to_proto(op: &DeleteOp) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest { key, range_end, prev_kv: op.prev_kv }
 }
 
-pub(crate) fn delete_from_proto(op: pb::DeleteRangeRequest) -> DeleteOp {
+pub fn delete_from_proto(op: pb::DeleteRangeRequest) -> DeleteOp {
     DeleteOp { range: KeyRange::of(op.key, op.range_end), prev_kv: op.prev_kv }
 }
 
@@ -212,7 +212,7 @@ fn range_to_proto(op: &RangeOp) -> pb::RangeRequest {
 
 /// # Errors
 /// A sort order or target that etcd does not know.
-pub(crate) fn range_from_proto(op: pb::RangeRequest) -> Result<RangeOp, DecodeError> {
+pub fn range_from_proto(op: pb::RangeRequest) -> Result<RangeOp, DecodeError> {
     use pb::range_request::{SortOrder, SortTarget as Target};
     let target = Target::try_from(op.sort_target).map_err(|_| unknown("sort_target", op.sort_target))?;
     let order = SortOrder::try_from(op.sort_order).map_err(|_| unknown("sort_order", op.sort_order))?;
@@ -305,7 +305,7 @@ fn compare_to_proto(compare: &Compare) -> pb::Compare {
 ///
 /// # Errors
 /// A result or a target that etcd does not know.
-pub(crate) fn compare_from_proto(compare: pb::Compare) -> Result<Compare, DecodeError> {
+pub fn compare_from_proto(compare: pb::Compare) -> Result<Compare, DecodeError> {
     use pb::compare::{CompareResult as Answer, CompareTarget as Target, TargetUnion};
     let result = match Answer::try_from(compare.result).map_err(|_| unknown("result", compare.result))? {
         Answer::Equal => CompareResult::Equal,

@@ -3,9 +3,10 @@
 //! The encoding is made once, by the member that proposes; the same bytes go to the log, to peers
 //! and to apply. Everything that could differ between members (time, random numbers) is already in it.
 
-use crate::membership::{Alarm, AlarmKind};
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::types::{MemberId, Revision};
+
 use crate::mvcc::{DeleteOp, PutOp, TxnOp};
-use crate::types::{MemberId, Revision};
 
 /// Identity of a proposal: who proposed it, and that member's own counter.
 /// It lets the origin recognise the answer, and keeps a proposal from being applied twice: each start of a member

@@ -2,7 +2,8 @@
 //! Pure: no clock, no randomness, no I/O; the same on every member.
 
 mod command;
-pub(crate) mod codec;
+#[doc(hidden)]
+pub mod codec;
 mod outcome;
 mod applier;
 mod proposals;
@@ -13,7 +14,8 @@ pub use applier::{Applied, Applier};
 pub use checkpoint::{Checkpoint, RestoreError};
 pub use command::{Command, DecodeError, Envelope, ProposalId};
 pub use outcome::{Outcome, Rejection};
-pub(crate) use proposals::WINDOW as PROPOSAL_WINDOW;
+#[doc(hidden)]
+pub use proposals::WINDOW as PROPOSAL_WINDOW;
 pub use state::State;
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! What applying one command answers.
 
-use crate::membership::{Alarm, Member};
+use kvorum_core::membership::{Alarm, Member};
+use kvorum_core::types::Revision;
+
 use crate::mvcc::{self, DeleteResult, PutResult, TxnResult};
-use crate::types::Revision;
 
 /// The answer of the replicated state; the same on every member, but that what a write read may be left out where
 /// nobody waits for it.
@@ -43,7 +44,7 @@ pub enum Rejection {
     #[error("proposal was already applied")]
     AlreadyApplied,
     #[error(transparent)]
-    Membership(#[from] crate::membership::Refusal),
+    Membership(#[from] kvorum_core::membership::Refusal),
 }
 
 impl From<mvcc::Error> for Rejection {

@@ -8,11 +8,12 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_core::types::MemberId;
+
 use super::command::ProposalId;
-use crate::types::MemberId;
 
 /// Numbers of a run that are remembered one by one, and so the most proposals that an origin may have on their way.
-pub(crate) const WINDOW: u64 = 16_384;
+pub const WINDOW: u64 = 16_384;
 
 pub(super) const WORDS: usize = (WINDOW / 64) as usize;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use kvorum_core::membership::{Alarm, Alarms, Members};
+use kvorum_core::types::{LogIndex, Term};
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::membership::{Alarm, Alarms, Members};
 use crate::mvcc::Store;
-use crate::types::{LogIndex, Term};
 
 /// The replicated state beside the key space.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,9 @@
 //! The state machine as its callers see it.
 
 use bytes::Bytes;
+use kvorum_core::membership::{Alarm, AlarmKind, Member, Refusal};
+use kvorum_core::types::{LeaseId, LogIndex, MemberId, Revision, Term};
+use kvorum_proto::etcdserverpb as pb;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -9,13 +12,10 @@ use prost::Message;
 
 use super::proposals::{Proposals, WINDOW};
 use super::{Applied, Applier, Command, Envelope, Outcome, ProposalId, Rejection, RestoreError, codec};
-use crate::membership::{Alarm, AlarmKind, Member, Refusal};
 use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, EventKind, KeyRange, Op, PutOp, RangeOp, Sort,
     SortTarget, TxnOp,
 };
-use crate::proto::etcdserverpb as pb;
-use crate::types::{LeaseId, LogIndex, MemberId, Revision, Term};
 
 /// Applies commands one after the other.
 struct Log {

@@ -7,11 +7,12 @@
 
 use std::collections::HashSet;
 
+use kvorum_core::types::Revision;
+
 use super::hash::{Hasher, keep};
 use super::log::{Location, Part, fields};
 use super::store::{Error, Space, Store};
 use super::write_txn::WriteTxn;
-use crate::types::Revision;
 
 /// Dead records forgotten under one hold of the lock: some 100 microseconds.
 const DEAD_PER_SLICE: usize = if cfg!(test) { 2 } else { 256 };

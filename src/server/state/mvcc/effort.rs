@@ -18,7 +18,8 @@ impl Store {
     }
 
     /// Whether a read looks at more keys than these, deleted ones included as long as they are not compacted.
-    pub(crate) fn looks_at_more(&self, range: &KeyRange, keys: usize) -> bool {
+    #[doc(hidden)]
+    pub fn looks_at_more(&self, range: &KeyRange, keys: usize) -> bool {
         self.left_after_range(range, keys).is_none()
     }
 

@@ -1,9 +1,10 @@
 //! History for watchers that are behind: the changes of a range of keys, revision by revision.
 
+use kvorum_core::types::Revision;
+
 use super::log::{Part, fields};
 use super::op::{Event, EventKind, KeyRange, KeyValue};
 use super::store::{Error, Store};
-use crate::types::Revision;
 
 /// The events of each revision, oldest first, and the revision to go on from.
 pub type History = (Vec<(Revision, Vec<Event>)>, Revision);

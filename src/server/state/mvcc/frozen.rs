@@ -1,6 +1,7 @@
 //! The key space standing still, for a checkpoint, and its return from one.
 
 use bytes::Bytes;
+use kvorum_core::types::Revision;
 
 use super::compaction::Trim;
 use super::hash::HashKv;
@@ -9,7 +10,6 @@ use super::log::{self, Location, SharedChunk};
 use super::record::Record;
 use super::revision::Stamp;
 use super::store::{Space, Store};
-use crate::types::Revision;
 
 /// The key space at one moment. Taking it costs a reference per chunk and at most one chunk's copy.
 pub(crate) struct Frozen {

@@ -9,11 +9,11 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use kvorum_core::types::Revision;
 
 use super::log::Part;
 use super::record::Record;
 use super::store::{Error, Store};
-use crate::types::Revision;
 
 /// Hashes of the last compactions that are kept.
 const HASHES_MAX: usize = 10;

@@ -17,10 +17,11 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 
+use kvorum_core::types::Revision;
+
 use super::log::{Location, Log};
 use super::op::KeyRange;
 use super::ordered::{Keys, Ordered, Position};
-use crate::types::Revision;
 
 /// One change of a key: where its record lies, and whether it is a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

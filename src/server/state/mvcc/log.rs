@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_core::types::Revision;
 
 use super::op::KeyValue;
 use super::record::{Draft, Fields, Record};
-use crate::types::Revision;
 
 /// A chunk is sealed before it outgrows this, unless one record alone is larger.
 /// Bounds what one slow reader of one value can pin, and what a rewrite does under the lock.

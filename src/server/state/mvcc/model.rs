@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kvorum_core::types::{LeaseId, Revision};
+use kvorum_proto::mvccpb;
 use prost::Message;
 
 use super::op::*;
 use super::store::{Error, WriteError};
 use super::{Event, HashKv};
-use crate::proto::mvccpb;
-use crate::types::{LeaseId, Revision};
 
 type Map = BTreeMap<Bytes, KeyValue>;
 

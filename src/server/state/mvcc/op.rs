@@ -4,8 +4,7 @@
 //! keys are not empty, unions are set, a transaction obeys etcd's limits.
 
 use bytes::Bytes;
-
-use crate::types::{LeaseId, Revision};
+use kvorum_core::types::{LeaseId, Revision};
 
 /// One key at one revision, with its whole bookkeeping (etcd's `mvccpb.KeyValue`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

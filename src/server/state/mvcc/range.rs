@@ -6,11 +6,11 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kvorum_core::types::{LeaseId, Revision};
 
 use super::key_index::Place;
 use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, Sort, SortTarget};
 use super::store::{Error, Pin, Space, Store};
-use crate::types::{LeaseId, Revision};
 
 /// Keys looked at under one hold of the lock: some 100 microseconds.
 const KEYS_PER_SLICE: usize = if cfg!(test) { 3 } else { 1000 };

@@ -7,11 +7,11 @@
 //! The body is byte for byte what etcd keeps in its bucket `key`, so hashes and exports use it as it lies.
 
 use bytes::{BufMut, Bytes};
+use kvorum_core::types::{LeaseId, Revision};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 
 use super::op::KeyValue;
 use super::revision::Stamp;
-use crate::types::{LeaseId, Revision};
 
 const KEY: u8 = 0x0a;
 const CREATE: u8 = 0x10;

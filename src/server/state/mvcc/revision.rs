@@ -1,6 +1,6 @@
 //! The place of one change in history, and the bytes that etcd files it under.
 
-use crate::types::Revision;
+use kvorum_core::types::Revision;
 
 /// The place of one change: the revision of its transaction, and its number within it from 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

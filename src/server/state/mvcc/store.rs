@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use kvorum_core::types::Revision;
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use super::compaction::Trim;
@@ -19,7 +20,6 @@ use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
 use super::range::{self, Count, PinnedView};
 use super::txn;
 use super::write_txn::WriteTxn;
-use crate::types::Revision;
 
 /// What an empty store counts as, one page: etcdctl divides by the size, and etcd's is never 0.
 const EMPTY_BYTES: u64 = 4096;

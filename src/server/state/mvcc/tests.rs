@@ -1,6 +1,7 @@
 //! The key space against a model of it, and stories whose numbers were told by a real etcd 3.7.3.
 
 use bytes::Bytes;
+use kvorum_core::types::{LeaseId, Revision};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -11,7 +12,6 @@ use super::op::*;
 use super::range::{self, Count, PinnedView};
 use super::store::{Error, WriteError};
 use super::{Event, History, Leases, Rebuilt, Store};
-use crate::types::{LeaseId, Revision};
 
 struct NoLeases;
 

@@ -6,11 +6,12 @@
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
+use kvorum_core::types::Revision;
+
 use super::op::{Compare, CompareResult, CompareTarget, KeyValue, Op, OpResult, RangeOp, TxnOp, TxnResult};
 use super::range::{self, Count, View};
 use super::store::{Error, WriteError};
 use super::write_txn::{IsAwaited, Leases, WriteTxn};
-use crate::types::Revision;
 
 /// For each transaction on the chosen path, in the order of its steps, whether its compares hold.
 type Path = Vec<bool>;

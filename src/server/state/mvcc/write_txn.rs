@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow;
 
+use kvorum_core::types::{LeaseId, Revision};
 use parking_lot::RwLockWriteGuard;
 
 use super::key_index::{Place, Version};
@@ -16,7 +17,6 @@ use super::range::{self, Count, View, Visit};
 use super::record::{Draft, DraftPut};
 use super::revision::Stamp;
 use super::store::{Error, Space, WriteError};
-use crate::types::{LeaseId, Revision};
 
 /// Which leases exist: asked before a put may name one.
 pub trait Leases {

@@ -5,11 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_core::types::Revision;
 
 use super::stream::Shared;
 use super::watcher::{Filters, WatchId};
 use crate::mvcc::{Event, KeyRange};
-use crate::types::Revision;
 
 /// Identity of a watcher within the hub; never used again, unlike a [`WatchId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

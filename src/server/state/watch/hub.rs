@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kvorum_core::types::Revision;
 use parking_lot::Mutex;
 
 use super::groups::{Groups, Synced, Token};
 use super::stream::{Shared, Stream};
 use super::watcher::CloseReason;
 use crate::mvcc::{Event, Store};
-use crate::types::Revision;
 
 /// Cheap to clone; one per server.
 #[derive(Clone)]

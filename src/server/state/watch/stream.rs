@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
+use kvorum_core::types::Revision;
 use parking_lot::Mutex;
 
 use super::groups::{Synced, Token};
 use super::hub::{Batch, Hub};
 use super::watcher::{CloseReason, Create, Filters, Message, Refused, Told, WatchId, is_empty, wants};
 use crate::mvcc::{self, Event, EventKind, KeyRange, Store};
-use crate::types::Revision;
 
 /// Batches that wait for a slow client before its watchers fall back on history.
 const BATCHES_MAX: usize = 1024;

@@ -1,11 +1,11 @@
 //! Stories of watchers, told through the hub with a real store and no network.
 
 use bytes::Bytes;
+use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
 
 use super::*;
 use crate::apply::{Applier, Command, Envelope, ProposalId};
 use crate::mvcc::{DeleteOp, Event, EventKind, KeyRange, PutOp};
-use crate::types::{LeaseId, LogIndex, Revision, Term};
 
 /// A store with a hub behind it.
 struct World {

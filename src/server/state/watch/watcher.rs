@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use kvorum_core::types::Revision;
+
 use crate::mvcc::{Event, EventKind, KeyRange};
-use crate::types::Revision;
 
 /// Identity of a watcher within its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

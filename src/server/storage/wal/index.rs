@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::segment::{Content, Header, Place, entry_record_bytes};
 use super::{Entry, Record, Recovered};
-use crate::storage::fs::File;
+use crate::fs::File;
 
 /// An open segment: where its entries are read from.
 #[derive(Clone)]

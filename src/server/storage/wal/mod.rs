@@ -145,7 +145,8 @@ impl Look {
         Self::on(&Disk::default(), folder)
     }
 
-    pub(crate) fn on(fs: &dyn Fs, folder: &Path) -> Result<Look, Error> {
+    #[doc(hidden)]
+    pub fn on(fs: &dyn Fs, folder: &Path) -> Result<Look, Error> {
         let (index, damage) = recovery::look(fs, folder)?;
         Ok(Look { recovered: index.recovered(), index, damage })
     }
@@ -156,7 +157,8 @@ impl Look {
     ///
     /// # Errors
     /// What keeps the files from being read.
-    pub(crate) fn pieces(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<Look>> {
+    #[doc(hidden)]
+    pub fn pieces(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<Look>> {
         let pieces = salvage::pieces(fs, folder)?;
         let look = |index: Index| Look { recovered: index.recovered(), index, damage: None };
         Ok(pieces.into_iter().map(look).collect())
@@ -191,11 +193,8 @@ impl Wal {
         Self::open_on(Arc::new(disk), folder, options)
     }
 
-    pub(crate) fn open_on(
-        fs: Arc<dyn Fs>,
-        folder: &Path,
-        options: Options,
-    ) -> Result<(Self, Recovered), Error> {
+    #[doc(hidden)]
+    pub fn open_on(fs: Arc<dyn Fs>, folder: &Path, options: Options) -> Result<(Self, Recovered), Error> {
         let scan = recovery::scan(&*fs, folder)?;
         let index = Arc::new(Mutex::new(scan.index));
         let io_error = |source| Error::Io { folder: folder.to_owned(), source };
@@ -211,7 +210,8 @@ impl Wal {
     ///
     /// # Errors
     /// What `records` give, and what cannot be read or written.
-    pub(crate) fn replace(
+    #[doc(hidden)]
+    pub fn replace(
         fs: Arc<dyn Fs>,
         folder: &Path,
         records: impl Iterator<Item = io::Result<Vec<Record>>>,

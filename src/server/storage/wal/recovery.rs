@@ -8,7 +8,7 @@ use super::index::{Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::writer::{Files, file_name, files};
 use super::{Error, Record};
-use crate::storage::fs::{File, Fs};
+use crate::fs::{File, Fs};
 
 /// What the segments hold, and where writing goes on: always in a new segment, whose salt makes
 /// whatever a torn batch left behind unreadable for ever.

@@ -14,7 +14,7 @@ use super::index::Index;
 use super::recovery::tidy;
 use super::writer::{BEGIN_SUFFIX, Queue, UNFINISHED_SUFFIX};
 use super::{Options, Record, Wal};
-use crate::storage::fs::Fs;
+use crate::fs::Fs;
 
 /// Writes a log that holds these records; durable when this returns.
 ///

@@ -13,7 +13,7 @@ use super::index::{Index, Segment};
 use super::recovery::Reader;
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::writer::files;
-use crate::storage::fs::{File, Fs};
+use crate::fs::{File, Fs};
 
 /// Nothing in the folder changes. In the order in which they were written, and at last one without entries. Each
 /// knows the newest vote and commit hint of all.

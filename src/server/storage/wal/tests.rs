@@ -15,8 +15,8 @@ use super::index::{Found, Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::writer::file_name;
 use super::{Entry, Error, Look, Options, Record, Recovered, Wal};
-use crate::storage::fs::Fs;
-use crate::storage::fs_forgetful::Forgetful;
+use crate::fs::Fs;
+use crate::fs_forgetful::Forgetful;
 
 const FOLDER: &str = "/log";
 

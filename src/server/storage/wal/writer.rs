@@ -13,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::index::{Index, Segment};
 use super::segment::{Header, Place};
 use super::{Options, Record};
-use crate::storage::fs::{File, Fs};
+use crate::fs::{File, Fs};
 
 /// Zeros are written ahead of the data, so that a sync does not have to grow the file: as much again as there is, and
 /// no more than this. Whoever has little to write starts sooner.

@@ -118,7 +118,8 @@ impl Members {
 
     /// Takes over the membership that an entry of the log made. Of members that are known already only the
     /// role comes from it: their names and URLs may have changed since the entry was written.
-    pub(crate) fn replace(&mut self, at: LogIndex, list: Vec<Member>) {
+    #[doc(hidden)]
+    pub fn replace(&mut self, at: LogIndex, list: Vec<Member>) {
         let mut before = std::mem::take(&mut self.members);
         let roles = |of: &BTreeMap<MemberId, Member>| -> Vec<(MemberId, bool)> {
             of.values().map(|member| (member.id, member.is_learner)).collect()
@@ -143,12 +144,8 @@ impl Members {
     ///
     /// # Errors
     /// [`Refusal::NotFound`] for a member that was removed or never was.
-    pub(crate) fn publish(
-        &mut self,
-        id: MemberId,
-        name: String,
-        client_urls: Vec<String>,
-    ) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn publish(&mut self, id: MemberId, name: String, client_urls: Vec<String>) -> Result<(), Refusal> {
         let member = self.members.get_mut(&id).ok_or(Refusal::NotFound)?;
         member.name = name;
         member.client_urls = client_urls;
@@ -159,12 +156,8 @@ impl Members {
     ///
     /// # Errors
     /// [`Refusal::NotFound`]; [`Refusal::PeerUrlsExist`] when another member has one of them.
-    pub(crate) fn update(
-        &mut self,
-        at: LogIndex,
-        id: MemberId,
-        peer_urls: Vec<String>,
-    ) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn update(&mut self, at: LogIndex, id: MemberId, peer_urls: Vec<String>) -> Result<(), Refusal> {
         self.known(id)?;
         self.validate_peer_urls(id, &peer_urls)?;
         if let Some(member) = self.members.get_mut(&id) {

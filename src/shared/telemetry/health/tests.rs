@@ -1,10 +1,10 @@
 use axum::body::Body;
 use axum::http::Request;
 use http_body_util::BodyExt;
+use kvorum_core::types::MemberId;
 use tower::ServiceExt;
 
 use super::*;
-use crate::types::MemberId;
 
 /// A member as a test wants it to be.
 #[derive(Clone, Default)]
@@ -83,7 +83,7 @@ async fn a_healthy_voter() {
             (
                 "/version",
                 200,
-                r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0","kvorum":"0.1.0"}"#,
+                r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0","kvorum":"0.2.0"}"#,
             ),
         ],
     )
@@ -147,7 +147,7 @@ async fn a_learner_is_not_ready() {
             (
                 "/version",
                 200,
-                r#"{"etcdserver":"3.7.3","etcdcluster":"not_decided","storage":"unknown","kvorum":"0.1.0"}"#,
+                r#"{"etcdserver":"3.7.3","etcdcluster":"not_decided","storage":"unknown","kvorum":"0.2.0"}"#,
             ),
         ],
     )

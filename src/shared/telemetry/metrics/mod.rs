@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use build::Build;
+use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
 use prometheus::{GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
-use crate::types::{ETCD_VERSION, KVORUM_VERSION, MemberId};
-use build::Build;
 pub use peer::{PeerMetrics, SnapshotMetrics};
 pub use rpc::{RpcKind, RpcMetrics};
 pub use timings::Timings;

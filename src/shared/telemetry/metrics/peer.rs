@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use kvorum_core::types::MemberId;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::build::{Build, ROUND_TRIP, SNAPSHOT, bounds};
-use crate::types::MemberId;
 
 pub(super) struct Families {
     round_trip: HistogramVec,

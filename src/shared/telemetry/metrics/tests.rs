@@ -18,7 +18,7 @@ fn families_have_etcds_names_types_and_buckets() {
         "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.001\"} 0",
         "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"8.192\"} 0",
         "etcd_server_version{server_version=\"3.7.3\"} 1",
-        "kvorum_build_info{version=\"0.1.0\"} 1",
+        "kvorum_build_info{version=\"0.2.0\"} 1",
     ] {
         assert!(lines.iter().any(|line| line == expected), "{expected} is missing");
     }

@@ -17,7 +17,7 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects to `host:port`; the connection's own work is done by a task of this runtime.
     pub(super) async fn open(host: &str, port: u16) -> Result<Connection, String> {
-        let stream = crate::client::dial(host, port, std::time::Duration::from_secs(5))
+        let stream = kvorum_client::dial(host, port, std::time::Duration::from_secs(5))
             .await
             .map_err(|error| error.to_string())?;
         let (send, connection) = hyper::client::conn::http2::Builder::new(TokioExecutor::new())

@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_proto::etcdserverpb as pb;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use super::FOR_EVER;
 use super::grpc::{Connection, Method, frame};
-use crate::ctl::fail::{Exit, Failure};
-use crate::proto::etcdserverpb as pb;
+use crate::fail::{Exit, Failure};
 
 /// What one request does.
 #[derive(Clone, Debug)]

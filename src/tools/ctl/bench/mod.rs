@@ -12,13 +12,13 @@ mod versus;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_client::{Client, Error};
+use kvorum_core::types::MemberId;
+use load::{Load, Operation};
+use report::Report;
 
 use super::fail::{Exit, Failure};
 use super::{Session, block_on, kv, print};
-use crate::client::{Client, Error};
-use crate::types::MemberId;
-use load::{Load, Operation};
-use report::Report;
 
 pub(super) use versus::versus_etcd;
 

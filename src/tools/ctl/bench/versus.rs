@@ -12,14 +12,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kvorum_client::{Client, Timeouts};
+use kvorum_proto::etcdserverpb as pb;
 
 use super::load::{Load, Operation};
 use super::report::Report;
 use super::{cpu, leader_endpoint, measure};
-use crate::client::{Client, Timeouts};
-use crate::ctl::fail::{Exit, Failure};
-use crate::ctl::{Session, block_on, print, say};
-use crate::proto::etcdserverpb as pb;
+use crate::fail::{Exit, Failure};
+use crate::{Session, block_on, print, say};
 
 const MEMBERS: usize = 3;
 const VALUE_BYTES: usize = 256;

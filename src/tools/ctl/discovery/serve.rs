@@ -10,6 +10,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::response::Response;
+use kvorum_core::types::to_listen_on;
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -17,10 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::registry::{ErrorKind, KeysError, PrevExist, Registry};
 use super::request::{self, Asked, Misunderstood};
 use super::store::{NotChanged, Store};
-use crate::ctl::fail::{Exit, Failure};
-use crate::ctl::globals::log_line;
-use crate::ctl::{Session, print, say};
-use crate::types::to_listen_on;
+use crate::fail::{Exit, Failure};
+use crate::globals::log_line;
+use crate::{Session, print, say};
 
 /// A wait ends with an empty answer after this time, as at discovery.etcd.io; clients wait again.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ struct Service {
 }
 
 /// Serves until it is told to stop.
-pub(in crate::ctl) async fn serve(session: Session) -> Result<(), Failure> {
+pub(crate) async fn serve(session: Session) -> Result<(), Failure> {
     let folder = PathBuf::from(session.flags.text("data-dir"));
     let listen = session.flags.text("listen").to_owned();
     let advertise = session.flags.text("advertise-url").trim_end_matches('/').to_owned();

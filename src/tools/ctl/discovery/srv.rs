@@ -2,12 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::client::Names;
-use crate::ctl::fail::{Exit, Failure};
-use crate::ctl::{Session, globals, say, text};
+use kvorum_client::Names;
+
+use crate::fail::{Exit, Failure};
+use crate::{Session, globals, say, text};
 
 /// The endpoints that SRV records name; none when no domain was given, or nothing usable stands there.
-pub(in crate::ctl) async fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
+pub(crate) async fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     let domain = session.given("discovery-srv");
     if domain.is_empty() {
         return Ok(Vec::new());
@@ -47,7 +48,7 @@ pub(in crate::ctl) async fn endpoints(session: &Session) -> Result<Vec<String>, 
 }
 
 /// Reads `--name-servers`.
-pub(in crate::ctl) fn names(text: &str) -> Result<Names, Failure> {
+pub(crate) fn names(text: &str) -> Result<Names, Failure> {
     let parse = |text: &str| {
         let server = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
         server.map_err(|_| Failure::bad_args(format!("--name-servers={text}: IP or IP:PORT would be right")))

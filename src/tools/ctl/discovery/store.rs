@@ -3,12 +3,12 @@
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
+use kvorum_storage::{read_json, write_json_durably};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::registry::{Done, KeysError, Registry};
-use crate::ctl::fail::{Exit, Failure};
-use crate::storage::{read_json, write_json_durably};
+use crate::fail::{Exit, Failure};
 
 pub(super) struct Store {
     path: PathBuf,
@@ -81,7 +81,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ctl::discovery::registry::PrevExist;
+    use crate::discovery::registry::PrevExist;
 
     #[test]
     fn what_was_answered_is_there_after_a_restart_and_two_do_not_share_a_folder() {

@@ -2,12 +2,13 @@
 
 use std::fmt::{Display, Write};
 
-use super::{EndpointHealth, event_name};
-use crate::ctl::text::quote;
-use crate::proto::etcdserverpb as pb;
-use crate::proto::mvccpb::KeyValue;
-use crate::types::MemberId;
+use kvorum_core::types::MemberId;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::mvccpb::KeyValue;
 use pb::response_op::Response;
+
+use super::{EndpointHealth, event_name};
+use crate::text::quote;
 
 /// Lines of fields.
 struct Fields {

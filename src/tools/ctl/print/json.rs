@@ -5,11 +5,11 @@ use std::fmt::{Display, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::mvccpb::{Event, KeyValue};
+use pb::response_op::Response;
 
 use super::{EndpointHealth, MemberAnswer};
-use crate::proto::etcdserverpb as pb;
-use crate::proto::mvccpb::{Event, KeyValue};
-use pb::response_op::Response;
 
 pub(super) fn line(json: String) -> Vec<u8> {
     (json + "\n").into_bytes()

@@ -11,10 +11,11 @@ pub(super) mod table;
 
 use std::str::FromStr;
 
+use kvorum_core::types::MemberId;
+use kvorum_proto::etcdserverpb as pb;
+
 use super::fail::{Exit, Failure};
 use super::text;
-use crate::proto::etcdserverpb as pb;
-use crate::types::MemberId;
 
 /// `--write-out`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -291,8 +292,8 @@ fn hash_rows(found: &[(String, pb::HashKvResponse)]) -> Vec<Vec<String>> {
 }
 
 /// What an event is called.
-fn event_name(event: &crate::proto::mvccpb::Event) -> &'static str {
-    use crate::proto::mvccpb::event::EventType;
+fn event_name(event: &kvorum_proto::mvccpb::Event) -> &'static str {
+    use kvorum_proto::mvccpb::event::EventType;
     match event.r#type() {
         EventType::Put => "PUT",
         EventType::Delete => "DELETE",

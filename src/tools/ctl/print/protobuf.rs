@@ -1,9 +1,9 @@
 //! The format for programs: the answer's own encoding, with nothing before or after it.
 
+use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 
 use super::MemberAnswer;
-use crate::proto::etcdserverpb as pb;
 
 pub(super) fn message(answer: &impl Message) -> Vec<u8> {
     answer.encode_to_vec()

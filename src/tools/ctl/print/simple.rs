@@ -2,12 +2,13 @@
 
 use std::io::Write;
 
-use super::{EndpointHealth, MemberAnswer, Output, Printer, event_name, member_rows};
-use crate::ctl::text::hex_escaped;
-use crate::proto::etcdserverpb as pb;
-use crate::proto::mvccpb::KeyValue;
-use crate::types::MemberId;
+use kvorum_core::types::MemberId;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::mvccpb::KeyValue;
 use pb::response_op::Response;
+
+use super::{EndpointHealth, MemberAnswer, Output, Printer, event_name, member_rows};
+use crate::text::hex_escaped;
 
 pub(super) fn get(printer: &Printer, answer: &pb::RangeResponse) -> Vec<u8> {
     let mut out = Vec::new();

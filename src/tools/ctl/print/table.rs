@@ -1,7 +1,7 @@
 //! The format with frames: heads in the middle of their columns, values at the right.
 
 /// A frame around `rows`; without rows the heads stand alone.
-pub(in crate::ctl) fn draw(heads: &[&str], rows: &[Vec<String>]) -> Vec<u8> {
+pub(crate) fn draw(heads: &[&str], rows: &[Vec<String>]) -> Vec<u8> {
     let widths: Vec<usize> = heads
         .iter()
         .enumerate()

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskMark, Observed};
+use crate::names::MemberName;
+use crate::observed::{DiskMark, Observed};
 
 /// The marks of an earlier cluster of this name whose disks are all there.
-pub(in crate::operator::plan) fn adoptable(observed: &Observed) -> Option<Vec<(&MemberName, &DiskMark)>> {
+pub(in crate::plan) fn adoptable(observed: &Observed) -> Option<Vec<(&MemberName, &DiskMark)>> {
     let marks: Vec<_> = earlier(observed);
     let (_, first) = marks.first()?;
     let whole = |mark: &DiskMark| {
@@ -56,6 +56,6 @@ fn earlier(observed: &Observed) -> Vec<(&MemberName, &DiskMark)> {
 }
 
 /// Adoption is under way as long as a disk carries the mark of its earlier owner.
-pub(in crate::operator::plan) fn adopting(observed: &Observed) -> bool {
+pub(in crate::plan) fn adopting(observed: &Observed) -> bool {
     observed.status.cluster_id.is_none() && !earlier(observed).is_empty()
 }

@@ -4,12 +4,13 @@
 //! Leave is given when all founders have been heard: then none of them has formed. Some of their disks may be
 //! others than those that had leave before, as long as these were too few to have taken a write.
 
+use kvorum_api::OperationKind;
+
 use super::way::Beginning;
-use crate::api::OperationKind;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskMark, Observed, Stand};
-use crate::operator::plan::act;
-use crate::operator::step::{Grant, Plan, Step};
+use crate::names::MemberName;
+use crate::observed::{DiskMark, Observed, Stand};
+use crate::plan::act;
+use crate::step::{Grant, Plan, Step};
 
 /// The life of the member's disk that had leave last, by the disk and by the status.
 pub(super) fn given(observed: &Observed, name: &MemberName) -> Option<String> {

@@ -17,18 +17,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(super) use disks::{adoptable, adopting};
-pub(in crate::operator) use way::founding;
+pub(crate) use way::founding;
 
 use self::disks::foreign_disks;
 use self::way::Beginning;
 use super::{act, drift, safety, wait};
-use crate::api::OperationKind;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskMark, Observed, Process, ProcessState, Stand};
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Birth, Launch, Plan, Step};
-use crate::operator::validate::Validated;
-use crate::recovery::Epoch;
+use crate::names::MemberName;
+use crate::observed::{DiskMark, Observed, Process, ProcessState, Stand};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Birth, Launch, Plan, Step};
+use crate::validate::Validated;
+use kvorum_api::OperationKind;
+use kvorum_core::recovery::Epoch;
 
 /// While members run that are about to meet or to form.
 const CHECK_COMING_AFTER: Duration = Duration::from_millis(100);

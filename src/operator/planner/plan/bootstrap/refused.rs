@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use kvorum_api::{ConditionStatus, ConditionType, OperationKind};
 
 use super::way::Beginning;
-use crate::api::{ConditionStatus, ConditionType, OperationKind};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Answer, Observed, Stand, TokenState, Unborn};
-use crate::operator::plan::{act, wait};
-use crate::operator::reason::{Reason, Refusal, WaitingOn};
-use crate::operator::step::{Plan, Step, Way};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::{Answer, Observed, Stand, TokenState, Unborn};
+use crate::plan::{act, wait};
+use crate::reason::{Reason, Refusal, WaitingOn};
+use crate::step::{Plan, Step, Way};
+use crate::validate::Validated;
 
 /// Between a refusal that may pass and another try.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);

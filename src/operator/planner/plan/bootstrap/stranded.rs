@@ -1,14 +1,15 @@
 //! Founders whose disk is gone, by itself or with its node. Such a disk holds nothing yet, so it is made again
 //! where there is room; nothing else would ever have the member start.
 
+use kvorum_api::{OperationKind, RetentionPolicy};
+
 use super::leave;
 use super::way::Beginning;
-use crate::api::{OperationKind, RetentionPolicy};
-use crate::operator::names::MemberName;
-use crate::operator::observed::Observed;
-use crate::operator::plan::{act, wait};
-use crate::operator::reason::{Reason, WaitingOn};
-use crate::operator::step::{Plan, Step};
+use crate::names::MemberName;
+use crate::observed::Observed;
+use crate::plan::{act, wait};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
 
 /// The next step towards another disk for the first founder that needs one. Too many that had leave are
 /// no matter here: then it is told that the cluster may have been formed and lost.

@@ -3,15 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use kvorum_api::{Bootstrap, DiscoveryBootstrap, Founding, Leave, OperationKind, SrvBootstrap};
+
 use super::{founders, leave, refused};
-use crate::api::{Bootstrap, DiscoveryBootstrap, Founding, Leave, OperationKind, SrvBootstrap};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Observed, ProcessState, Service, Stand, TokenState};
-use crate::operator::plan::{act, safety, wait};
-use crate::operator::reason::{Reason, Refusal, WaitingOn};
-use crate::operator::settings::Settings;
-use crate::operator::step::{Plan, Step, Way};
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::{Observed, ProcessState, Service, Stand, TokenState};
+use crate::plan::{act, safety, wait};
+use crate::reason::{Reason, Refusal, WaitingOn};
+use crate::settings::Settings;
+use crate::step::{Plan, Step, Way};
+use crate::validate::Validated;
 
 /// One formation: who, how, and for the how-manieth time.
 pub(super) struct Beginning {
@@ -164,11 +165,7 @@ fn is_obsolete(service: &Service, wanted: &Settings) -> bool {
 }
 
 /// What the status is to hold of the formation; `None` once there is a cluster.
-pub(in crate::operator) fn founding(
-    validated: &Validated,
-    observed: &Observed,
-    plan: &Plan,
-) -> Option<Founding> {
+pub(crate) fn founding(validated: &Validated, observed: &Observed, plan: &Plan) -> Option<Founding> {
     if observed.cluster_id().is_some() || plan.operation != Some(OperationKind::Form) {
         return observed.status.founding.clone().filter(|_| observed.cluster_id().is_none());
     }

@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
+use kvorum_api::{MemberRole, RecordedMembership};
+use kvorum_core::recovery::{Epoch, Known, LogId, Position, Recorded, Survivor};
+use kvorum_core::types::{LogIndex, Term};
 
 use super::super::safety::quorum;
 use super::record::{is_later_than_told, is_managed, may_not_sync};
-use crate::api::{MemberRole, RecordedMembership};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Answer, DiskFault, DiskMark, Observed, ProcessState};
-use crate::operator::validate::Validated;
-use crate::recovery::{Epoch, Known, LogId, Position, Recorded, Survivor};
-use crate::types::{LogIndex, Term};
+use crate::names::MemberName;
+use crate::observed::{Answer, DiskFault, DiskMark, Observed, ProcessState};
+use crate::validate::Validated;
 
 /// How a member stands.
 #[derive(Clone, Debug, PartialEq)]

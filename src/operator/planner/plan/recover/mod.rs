@@ -7,7 +7,7 @@
 //! judge     by what is seen only: unless enough disks are known to be lost, it ends here
 //! hold      those that are left are started anew to hold still and say where they stand; when half of the
 //!           detection window is over, so that they have said it at its end
-//! plan      crate::recovery: the source, the verdict, what is given up; published before anything is done
+//! plan      kvorum_core::recovery: the source, the verdict, what is given up; published before anything is done
 //! decide    the spec's policy, or a person
 //! fence     the others are held or stopped, until they could not be a majority
 //! rebuild   the source's disk gets a token and begins a new life of the cluster, once
@@ -26,18 +26,19 @@ mod record;
 
 use jiff::{SignedDuration, Timestamp};
 
-pub(in crate::operator) use self::record::{record, record_change, record_guard, take_back};
+pub use self::record::record_guard;
+pub(crate) use self::record::{record, record_change, take_back};
 
 use self::judge::{Fate, Judged, Members, Window};
 use super::safety::quorum;
 use super::{act, halt, restore, wait};
-use crate::api::{OperationKind, RecoveryPlan, RecoveryPolicy, RetentionPolicy};
-use crate::operator::names::{CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName};
-use crate::operator::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState, Stand};
-use crate::operator::reason::{Halt, Reason, RecoveryStage, WaitingOn};
-use crate::operator::step::{Launch, Plan, Step};
-use crate::operator::validate::Validated;
-use crate::recovery::{self, Token, Verdict};
+use crate::names::{CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName};
+use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState, Stand};
+use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
+use crate::step::{Launch, Plan, Step};
+use crate::validate::Validated;
+use kvorum_api::{OperationKind, RecoveryPlan, RecoveryPolicy, RetentionPolicy};
+use kvorum_core::recovery::{self, Token, Verdict};
 
 /// The span over which `spec.recovery.maxAutomaticPerHour` counts.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);

@@ -14,14 +14,14 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMembership, RecoveryStatus};
 
 use super::super::roster::Roster;
-use crate::api::{KvorumClusterSpec, MembershipMode, RecordedMember, RecordedMembership, RecoveryStatus};
-use crate::operator::arguments::names;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Guard, Listed, Observed};
-use crate::operator::step::Step;
-use crate::operator::validate::Validated;
+use crate::arguments::names;
+use crate::names::MemberName;
+use crate::observed::{Guard, Listed, Observed};
+use crate::step::Step;
+use crate::validate::Validated;
 
 /// Flags of the server by which a user's own arguments may take away what a recovery counts on.
 const TAKE_AWAY_MANAGED: &[&str] = &["kvorum-managed-membership", "config-file"];
@@ -39,7 +39,7 @@ pub(super) fn may_not_sync(spec: &KvorumClusterSpec) -> bool {
 
 /// A majority serves: the members as it lists them, and since when nobody else can change that.
 /// `refused` tells that the servers refused, for certain, the last change that was asked of them.
-pub(in crate::operator) fn record(
+pub(crate) fn record(
     validated: &Validated,
     roster: &Roster<'_>,
     step: &Step,
@@ -64,11 +64,7 @@ pub(in crate::operator) fn record(
 }
 
 /// What a look found of who can change the membership, for the next one to go on from where no pass ends between them.
-pub(in crate::operator) fn record_guard(
-    validated: &Validated,
-    observed: &Observed,
-    told: &mut Option<RecoveryStatus>,
-) {
+pub fn record_guard(validated: &Validated, observed: &Observed, told: &mut Option<RecoveryStatus>) {
     let Some(roster) = Roster::of(observed) else { return };
     let before = told.as_ref().and_then(|told| told.managed_since.as_ref()).map(|since| since.0);
     let since = managed_since(validated, &roster, before);
@@ -80,7 +76,7 @@ pub(in crate::operator) fn record_guard(
 /// No majority serves, and a log that can be read knows of a change that was made since the members were
 /// written down: by that one a majority is counted. It stays open: nobody saw it end. Where that log is of a
 /// later life than what was written down, a person has begun that by hand, and all of the earlier one is over.
-pub(in crate::operator) fn record_change(observed: &Observed, told: &mut RecoveryStatus) {
+pub(crate) fn record_change(observed: &Observed, told: &mut RecoveryStatus) {
     let epoch = observed.epoch();
     let is_later = is_later_than_told(observed);
     let positions = observed.answers.keys().filter_map(|name| observed.position_of(name));
@@ -117,7 +113,7 @@ pub(super) fn is_later_than_told(observed: &Observed) -> bool {
 }
 
 /// No majority serves: what was written down holds, unless the spec takes it back.
-pub(in crate::operator) fn take_back(validated: &Validated, told: &mut RecoveryStatus) {
+pub(crate) fn take_back(validated: &Validated, told: &mut RecoveryStatus) {
     if is_managed(&validated.spec) {
         return;
     }

@@ -1,10 +1,11 @@
 //! A recovery that was begun, and what may befall the disk that begins the cluster anew, told as stories.
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+
 use super::model::World;
 use super::recovery::{confirm, holds, lose_disks, plan_of, settle, voters};
 use super::stories::told;
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
-use crate::operator::names::MemberName;
+use crate::names::MemberName;
 
 /// Until a plan is carried out; its source is only told to stop yet.
 pub(super) fn until_begun(world: &mut World) {

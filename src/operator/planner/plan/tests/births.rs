@@ -1,11 +1,11 @@
 //! How clusters are born in every way, and how they are not, told as stories.
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
 use serde_json::{Value, json};
 
 use super::model::World;
 use super::stories::{told, without_marks};
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, Phase};
-use crate::operator::observed::{Answer, DiskState, ProcessState, Stand, TokenState, Unborn};
+use crate::observed::{Answer, DiskState, ProcessState, Stand, TokenState, Unborn};
 
 fn world(replicas: i32, bootstrap: Value) -> World {
     let mut world = World::new(replicas);

@@ -1,11 +1,12 @@
 //! What people do to the membership themselves, told as stories.
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
+use kvorum_core::types::MemberId;
+
 use super::model::World;
 use super::stories::{told, without_marks};
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, Phase};
-use crate::operator::observed::Listed;
-use crate::operator::step::Step;
-use crate::types::MemberId;
+use crate::observed::Listed;
+use crate::step::Step;
 
 const STRANGER: MemberId = MemberId(0xf0);
 
@@ -84,8 +85,8 @@ fn a_member_that_was_added_by_hand_counts_in_what_a_drain_may_take() {
     let kept = |world: &mut World| {
         world.connect();
         let observed = world.observe();
-        let validated = crate::operator::validate(&observed).expect("the spec is valid");
-        crate::operator::plan::surroundings(&validated, &observed).min_available
+        let validated = crate::validate(&observed).expect("the spec is valid");
+        crate::plan::surroundings(&validated, &observed).min_available
     };
     assert_eq!(kept(&mut world), 2);
     // Of four voters three are needed, and it does not serve.

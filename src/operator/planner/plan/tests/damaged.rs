@@ -1,9 +1,10 @@
 //! The majority is gone, and the best that is left is a disk of which only a part can be read.
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+
 use super::begun::{about_to_begin, begun_while_the_others_are_away};
 use super::model::World;
 use super::recovery::{confirm, holds, lose_disks, plan_of, settle, voters};
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
 
 /// Its disk is damaged, and its log can be read up to this entry.
 fn damage(world: &mut World, ordinal: u32, last: u64) {

@@ -12,12 +12,13 @@ mod search;
 use std::io::Write;
 use std::time::Instant;
 
+use kvorum_api::{OnDrain, RecoveryPolicy};
+
 use self::moves::Span;
 use self::search::{Exploration, Ways};
 use super::model::World;
-use crate::api::{OnDrain, RecoveryPolicy};
-use crate::operator::reason::WaitingOn;
-use crate::operator::step::Plan;
+use crate::reason::WaitingOn;
+use crate::step::Plan;
 
 /// What may still happen to a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

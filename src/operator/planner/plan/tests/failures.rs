@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use kvorum_api::{ConditionReason, ConditionType, MemberHealth, RetentionPolicy};
+
 use super::model::World;
 use super::stories::{changes, told, with_a_learner_about_to_start, without_marks};
-use crate::api::{ConditionReason, ConditionType, MemberHealth, RetentionPolicy};
-use crate::operator::observed::{Agreement, Compared, DiskState, Node, ProcessState};
-use crate::operator::reason::WaitingOn;
-use crate::operator::settings::Settings;
-use crate::operator::step::Step;
+use crate::observed::{Agreement, Compared, DiskState, Node, ProcessState};
+use crate::reason::WaitingOn;
+use crate::settings::Settings;
+use crate::step::Step;
 
 const REPLACED: &str = "
     start db-3: db-3 is a member and has no process

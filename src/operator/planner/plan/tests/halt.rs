@@ -1,12 +1,13 @@
 //! A roll that goes wrong stops by itself, says so, and goes on when the spec is mended.
 
+use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, OperationKind, Phase};
+use kvorum_core::types::Release;
+
 use super::model::World;
 use super::recovery::{confirm, lose_disks, plan_of, settle};
-use crate::api::{Condition, ConditionReason, ConditionStatus, ConditionType, OperationKind, Phase};
-use crate::operator::observed::Answer;
-use crate::operator::settings::Settings;
-use crate::operator::step::Step;
-use crate::types::Release;
+use crate::observed::Answer;
+use crate::settings::Settings;
+use crate::step::Step;
 
 fn held(world: &World, kind: ConditionType) -> &Condition {
     world.status.conditions.iter().find(|held| held.kind == kind).expect("all conditions are there")
@@ -105,7 +106,7 @@ fn a_member_that_may_yet_come_is_given_more_time() {
     let mut world = World::settled(3);
     world.spec.snapshot_count = 500;
     let first = world.name(1);
-    world.nodes.insert(first.clone(), crate::operator::observed::Node::Cordoned);
+    world.nodes.insert(first.clone(), crate::observed::Node::Cordoned);
     world.settle();
     let after = i64::from(world.spec.replacement.unhealthy_after_seconds);
     world.wait(after - 60);

@@ -1,9 +1,10 @@
 //! A cluster that is to sleep, and wakes.
 
+use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, Phase};
+
 use super::model::World;
 use super::stories::{told, without_marks};
-use crate::api::{Condition, ConditionReason, ConditionStatus, ConditionType, Phase};
-use crate::operator::step::Step;
+use crate::step::Step;
 
 fn held(world: &World, kind: ConditionType) -> &Condition {
     world.status.conditions.iter().find(|held| held.kind == kind).expect("all conditions are there")

@@ -1,17 +1,18 @@
 //! A majority is lost, and people have had, or have, their hands in it: claims that they deleted, settings that they
 //! mistyped, members that they added.
 
+use kvorum_api::RecoveryVerdict;
+
 use super::begun::until_begun;
 use super::by_hand::a_stranger_joins;
 use super::model::World;
 use super::recovery::{confirm, lose_disks, plan_of, settle, voters};
 use super::stories::{told, without_marks};
-use crate::api::RecoveryVerdict;
-use crate::operator::observed::{DiskState, ProcessState};
-use crate::operator::reason::Reason;
-use crate::operator::report::{Outcome, report};
-use crate::operator::settings::Settings;
-use crate::operator::{plan, validate};
+use crate::observed::{DiskState, ProcessState};
+use crate::reason::Reason;
+use crate::report::{Outcome, report};
+use crate::settings::Settings;
+use crate::{plan, validate};
 
 /// Their claims were deleted while they ran. Whoever has no process any more has no disk either, and the last one has
 /// its own only as long as it is not stopped.

@@ -20,17 +20,17 @@ use self::logs::Log;
 pub(super) use self::look::Look;
 pub(super) use self::pass::Decision;
 use self::shared::Shared;
-use crate::api::{KvorumClusterSpec, KvorumClusterStatus};
-use crate::operator::names::{Addressing, MemberName};
-use crate::operator::observed::{
+use crate::names::{Addressing, MemberName};
+use crate::observed::{
     Compared, Confirmed, DiskMark, DiskState, Listed, Node, ProcessState, Service, Stand, TokenState,
 };
-use crate::operator::plan::safety::quorum;
-use crate::operator::platform::Event;
-use crate::operator::settings::Settings;
-use crate::operator::step::{Birth, Way};
-use crate::recovery::Epoch;
-use crate::types::{ClusterId, MemberId, Release, Term};
+use crate::plan::safety::quorum;
+use crate::report::Event;
+use crate::settings::Settings;
+use crate::step::{Birth, Way};
+use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId, Release, Term};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(0xc1);
 

@@ -1,9 +1,10 @@
 //! Nodes that are cordoned, drained, emptied and lost, with disks that can be used nowhere else.
 
+use kvorum_api::OnDrain;
+
 use super::model::World;
 use super::stories::{changes, told, with_a_learner_about_to_start, without_marks};
-use crate::api::OnDrain;
-use crate::operator::observed::{Listed, Node, ProcessState};
+use crate::observed::{Listed, Node, ProcessState};
 
 fn migrating(replicas: i32) -> World {
     let mut world = World::settled(replicas);

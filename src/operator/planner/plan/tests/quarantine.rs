@@ -1,9 +1,10 @@
 //! How long the disks of members that were replaced are kept, and how many.
 
+use kvorum_api::RetentionPolicy;
+
 use super::model::World;
 use super::stories::without_marks;
-use crate::api::RetentionPolicy;
-use crate::operator::observed::ProcessState;
+use crate::observed::ProcessState;
 
 /// Replaces the oldest of the members, and lets a minute go by.
 fn replace_one(world: &mut World) {

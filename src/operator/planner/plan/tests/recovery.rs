@@ -1,15 +1,16 @@
 //! The majority is gone, and what becomes of the cluster, told as stories.
 
-use super::model::World;
-use super::stories::{told, with_a_learner_about_to_start, without_marks};
-use crate::api::{
+use kvorum_api::{
     ConditionReason, ConditionStatus, ConditionType, MembershipMode, Phase, RecoveryPolicy, RecoveryVerdict,
     RetentionPolicy,
 };
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskState, Node};
-use crate::operator::reason::Reason;
-use crate::operator::step::Step;
+
+use super::model::World;
+use super::stories::{told, with_a_learner_about_to_start, without_marks};
+use crate::names::MemberName;
+use crate::observed::{DiskState, Node};
+use crate::reason::Reason;
+use crate::step::Step;
 
 pub(super) fn lose_disks(world: &mut World, ordinals: &[u32]) {
     for ordinal in ordinals {
@@ -26,7 +27,7 @@ pub(super) fn settle(world: &mut World) -> Vec<String> {
     story
 }
 
-pub(super) fn plan_of(world: &World) -> crate::api::RecoveryPlan {
+pub(super) fn plan_of(world: &World) -> kvorum_api::RecoveryPlan {
     let recovery = world.status.recovery.as_ref().expect("the status tells of recoveries");
     recovery.plan.clone().expect("there is a plan")
 }
@@ -217,8 +218,8 @@ fn disks_that_were_put_in_the_place_of_others_are_no_proof() {
         let recorded = observed.status.recovery.as_mut().and_then(|told| told.membership.as_mut());
         recorded.expect("it is recorded").voters[0].volume = Some("pv-1".to_owned());
         observed.disks.values_mut().for_each(|disk| disk.volume = Some(volume.to_owned()));
-        let validated = crate::operator::validate(&observed).expect("the spec is valid");
-        match crate::operator::plan(&validated, &observed, &[]).reason {
+        let validated = crate::validate(&observed).expect("the spec is valid");
+        match crate::plan(&validated, &observed, &[]).reason {
             Reason::Recover { plan: Some(plan), .. } => plan.verdict.to_string(),
             other => panic!("{other}"),
         }

@@ -3,13 +3,13 @@
 //! every step what must never be; at the end, when nothing disturbs any more, the cluster must be
 //! as the spec says and quiet.
 
+use kvorum_api::{OnDrain, RetentionPolicy};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
 
 use super::model::World;
-use crate::api::{OnDrain, RetentionPolicy};
-use crate::operator::names::MemberName;
+use crate::names::MemberName;
 
 /// Enough to meet every pair of disturbances many times, in seconds.
 const SEEDS: u64 = 400;

@@ -1,14 +1,14 @@
 //! What the planner does, told as stories.
 
+use kvorum_api::{Phase, RetentionPolicy};
 use serde_json::json;
 
 use super::model::World;
-use crate::api::{Phase, RetentionPolicy};
-use crate::operator::observed::{DiskMark, ProcessState};
-use crate::operator::plan::surroundings;
-use crate::operator::settings::Settings;
-use crate::operator::step::Step;
-use crate::operator::validate::as_valid;
+use crate::observed::{DiskMark, ProcessState};
+use crate::plan::surroundings;
+use crate::settings::Settings;
+use crate::step::Step;
+use crate::validate::as_valid;
 
 #[track_caller]
 pub(super) fn told(story: &[String], expected: &str) {

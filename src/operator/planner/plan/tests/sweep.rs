@@ -8,7 +8,7 @@ mod scenarios;
 use self::mishaps::{MISHAPS, Mishap};
 use self::scenarios::{SCENARIOS, Scenario, When};
 use super::model::{Look, World};
-use crate::operator::step::{Plan, Step};
+use crate::step::{Plan, Step};
 
 /// More passes than any scenario takes.
 const PASSES_MAX: usize = 600;

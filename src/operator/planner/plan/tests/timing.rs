@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, TimingMode};
+
 use super::model::World;
-use crate::api::{Condition, ConditionReason, ConditionStatus, ConditionType, TimingMode};
 
 const HOUR: i64 = 3_600;
 

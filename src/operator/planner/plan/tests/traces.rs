@@ -2,7 +2,7 @@
 //! repeats them with real servers. Only such runs are of use whose end does not hang on when exactly
 //! something happens. `make generate` draws them anew.
 
-#[path = "../../../../tests/common/trace.rs"]
+#[path = "../../../../../tests/common/trace.rs"]
 mod trace;
 
 use rand::rngs::StdRng;
@@ -11,9 +11,9 @@ use rand::{Rng, SeedableRng};
 
 use self::trace::{Event, Trace, What};
 use super::model::World;
-use crate::operator::names::MemberName;
+use crate::names::MemberName;
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/traces.json");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/it/traces.json");
 
 /// Each takes real servers about half a minute.
 const TRACES: usize = 5;

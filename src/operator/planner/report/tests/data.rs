@@ -1,7 +1,7 @@
 //! Members that hold different data, as a condition.
 
 use super::*;
-use crate::operator::observed::{Agreement, Compared, DiskFault};
+use crate::observed::{Agreement, Compared, DiskFault};
 
 fn compared(agreement: Agreement) -> Option<Compared> {
     Some(Compared { agreement, detail: "at revision 17: db-0 holds hash a, db-1 holds hash b".to_owned() })
@@ -10,7 +10,7 @@ fn compared(agreement: Agreement) -> Option<Compared> {
 #[test]
 fn a_member_that_steps_out_for_its_data_is_named_with_what_it_says() {
     let mut observed = look(&[]);
-    let name = crate::operator::MemberName::new("db", 2);
+    let name = crate::MemberName::new("db", 2);
     let detail = "its data differ from what a majority holds: at revision 17".to_owned();
     observed.answers.insert(name, Answer::Unfit { fault: DiskFault::Corrupt, detail, position: None });
     let report = told_of(&observed);

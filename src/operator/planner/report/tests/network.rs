@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
+use kvorum_core::types::MemberId;
+
 use super::{holds, look, told_of};
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
-use crate::operator::Report;
-use crate::operator::observed::{Measured, Observed};
-use crate::operator::timing;
-use crate::types::MemberId;
+use crate::Report;
+use crate::observed::{Measured, Observed};
+use crate::timing;
 
 /// All pairs of three members; the clock of each is `ahead` of the first one's, in milliseconds.
 fn measured(observed: &mut Observed, round_trip: Duration, ahead: [i64; 3]) {
@@ -119,7 +120,7 @@ fn mode_auto_tells_what_it_is_about_to_do() {
 #[test]
 fn the_page_on_clocks_and_timing_shows_what_is_told() {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let page = words(include_str!("../../../../docs/operations/clocks-and-timing.md"));
+    let page = words(include_str!("../../../../../docs/operations/clocks-and-timing.md"));
     let mut observed = look(&[]);
     measured(&mut observed, Duration::from_millis(155), [0, 0, 4_200]);
     for held in told_of(&observed).status.conditions {

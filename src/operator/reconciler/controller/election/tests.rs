@@ -6,13 +6,13 @@ use jiff::fmt::rfc2822::DateTimePrinter;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use kube::client::Body;
+use kvorum_core::clock::ManualClock;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::clock::ManualClock;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -20,14 +20,14 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, Resource, ResourceExt};
+use kvorum_api::KvorumCluster;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ServerClock;
 use super::cache::Cache;
-use crate::api::KvorumCluster;
-use crate::operator::build::{CLUSTER_LABEL, FIELD_MANAGER};
+use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 
 /// Shared by all that speak to the same API server.
 #[derive(Clone)]

@@ -8,17 +8,17 @@ use http::{Method, Request, Response};
 use kube::Client;
 use kube::client::Body;
 use kube::runtime::events::Reporter;
+use kvorum_api::RetentionPolicy;
+use kvorum_core::clock::ManualClock;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::tests::{member, now, settled, status, validated};
 use super::*;
-use crate::api::RetentionPolicy;
-use crate::clock::ManualClock;
-use crate::operator::plan::plan;
-use crate::operator::reconcile::Reconciler;
-use crate::operator::tenure::Tenure;
-use crate::operator::validate::validate;
+use crate::plan::plan;
+use crate::reconcile::Reconciler;
+use crate::tenure::Tenure;
+use crate::validate::validate;
 
 const INVALID: &str =
     "spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'";
@@ -226,7 +226,7 @@ fn a_status_is_written_to_the_version_that_was_looked_at() {
     runtime.block_on(async {
         let place = api.place();
         let (observed, found) = place.observe().await.expect("all can be read");
-        let status = crate::api::KvorumClusterStatus { replicas: 7, ..observed.status.clone() };
+        let status = kvorum_api::KvorumClusterStatus { replicas: 7, ..observed.status.clone() };
         let report = Report { status, event: None };
         // This API server answers with what was sent, which is not all of a resource.
         let _ = place.publish(&report, &observed, &found).await;

@@ -14,14 +14,14 @@ use serde_json::Value;
 use super::Found;
 use super::ground::{growing, is_to_ask};
 use super::observe::belongs_to;
-use crate::operator::build::{
+use crate::build::{
     FINALIZER, LEARNER, LEAVING, ROLE_LABEL, VOTER, budget, client_service, headless_service, led_away_since,
     mark_of,
 };
-use crate::operator::names::MemberName;
-use crate::operator::observed::DiskMark;
-use crate::operator::step::Surroundings;
-use crate::operator::validate::Validated;
+use crate::names::MemberName;
+use crate::observed::DiskMark;
+use crate::step::Surroundings;
+use crate::validate::Validated;
 
 /// One thing to bring up to date.
 #[derive(Clone, Debug, PartialEq)]

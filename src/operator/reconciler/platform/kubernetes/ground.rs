@@ -15,18 +15,18 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt};
+use kvorum_api::{KvorumCluster, KvorumClusterSpec, OnDrain};
 use serde::de::DeserializeOwned;
 
 use super::observe::settings_of;
 use super::{Kubernetes, failed};
-use crate::api::{KvorumCluster, KvorumClusterSpec, OnDrain};
-use crate::operator::build::mark_of;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Growth, Node};
-use crate::operator::platform::PlatformError;
-use crate::operator::settings::Settings;
-use crate::operator::timing;
-use crate::operator::validate::bytes;
+use crate::build::mark_of;
+use crate::names::MemberName;
+use crate::observed::{Growth, Node};
+use crate::platform::PlatformError;
+use crate::settings::Settings;
+use crate::timing;
+use crate::validate::bytes;
 
 /// The label by which volumes name their node.
 const HOSTNAME: &str = "kubernetes.io/hostname";

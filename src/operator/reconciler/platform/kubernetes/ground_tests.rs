@@ -3,11 +3,11 @@
 use k8s_openapi::api::core::v1::{
     Node as KubeNode, PersistentVolume, PersistentVolumeClaim, Pod, Toleration,
 };
+use kvorum_api::KvorumClusterSpec;
 use serde_json::{Value, json};
 
 use super::ground::{Ground, comes_up, growth, is_to_ask, place_of, state};
-use crate::api::KvorumClusterSpec;
-use crate::operator::observed::{Growth, Node};
+use crate::observed::{Growth, Node};
 
 fn node(spec: Value) -> KubeNode {
     serde_json::from_value(json!({ "metadata": { "name": "node-1" }, "spec": spec })).expect("a Node")

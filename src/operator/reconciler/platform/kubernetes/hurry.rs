@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::ground::{scheduled_at, scheduled_within};
 use super::{Found, Kubernetes, failed};
-use crate::operator::reconcile::chain;
+use crate::reconcile::chain;
 
 /// When the kubelet of this Pod was last made to try again.
 const TRIED_AGAIN_AT: &str = "kvorum.dev/tried-again-at";

@@ -26,12 +26,12 @@ pub use self::api_server::{ApiServer, Object};
 use self::refusals::Refusals;
 pub use self::server_clock::ServerClock;
 use super::{Platform, PlatformError, Report};
-use crate::api::{KvorumCluster, KvorumClusterStatus};
-use crate::operator::build::Image;
-use crate::operator::names::MemberName;
-use crate::operator::observed::Observed;
-use crate::operator::step::{Step, Surroundings};
-use crate::operator::validate::Validated;
+use crate::build::Image;
+use crate::names::MemberName;
+use crate::observed::Observed;
+use crate::step::{Step, Surroundings};
+use crate::validate::Validated;
+use kvorum_api::{KvorumCluster, KvorumClusterStatus};
 
 #[cfg(test)]
 mod calls_tests;

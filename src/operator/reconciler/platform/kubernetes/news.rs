@@ -6,8 +6,8 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 
 use super::{ground, observe};
-use crate::operator::build::{ROLE_LABEL, mark_of};
-use crate::operator::observed::{Process, ProcessState};
+use crate::build::{ROLE_LABEL, mark_of};
+use crate::observed::{Process, ProcessState};
 
 /// A Pod as a process. How far it is on its way to run is looked at in any case while that is waited for.
 pub fn of_pod(pod: &Pod) -> impl PartialEq + Send + use<> {

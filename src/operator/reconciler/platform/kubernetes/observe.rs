@@ -7,20 +7,18 @@ use k8s_openapi::api::core::v1::{
     ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod, PodStatus,
 };
 use kube::ResourceExt;
+use kvorum_api::KvorumCluster;
 
 use super::{Found, Kubernetes, Object, failed, ground};
-use crate::api::KvorumCluster;
-use crate::operator::build::{
-    CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, SETTINGS, addressing, led_away_since, mark_of,
-};
-use crate::operator::names::{
+use crate::build::{CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, SETTINGS, addressing, led_away_since, mark_of};
+use crate::names::{
     CLIENT_PORT, CONFIRM_EMPTY, CONFIRM_RECOVERY, DISCOVERY_PORT, MemberName, REPLACE, discovery_name,
 };
-use crate::operator::observed::{
+use crate::observed::{
     Confirmed, Disk, DiskState, Identity, Observed, Process, ProcessState, Registry, Service,
 };
-use crate::operator::platform::{PlatformError, last_words};
-use crate::operator::settings::Settings;
+use crate::platform::{PlatformError, last_words};
+use crate::settings::Settings;
 
 /// It ended, and is tried again after a while.
 const CRASHING: &str = "CrashLoopBackOff";

@@ -6,6 +6,7 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, Preconditions};
+use kvorum_api::{KvorumCluster, RetentionPolicy};
 use serde::Serialize;
 use serde_json::json;
 
@@ -13,13 +14,12 @@ use super::drift::{Drift, drifted, is_marked};
 use super::ground::size;
 use super::refusals::Refusals;
 use super::{Found, Kubernetes, Object, Refused, failed};
-use crate::api::{KvorumCluster, RetentionPolicy};
-use crate::operator::build::{self, FINALIZER, LEAVING, LED_AWAY_SINCE, ROLE_LABEL, every_annotation_of};
-use crate::operator::names::{MemberName, discovery_name};
-use crate::operator::observed::{DiskMark, Observed};
-use crate::operator::platform::PlatformError;
-use crate::operator::step::{Launch, Step, Surroundings};
-use crate::operator::validate::{Validated, bytes};
+use crate::build::{self, FINALIZER, LEAVING, LED_AWAY_SINCE, ROLE_LABEL, every_annotation_of};
+use crate::names::{MemberName, discovery_name};
+use crate::observed::{DiskMark, Observed};
+use crate::platform::PlatformError;
+use crate::step::{Launch, Step, Surroundings};
+use crate::validate::{Validated, bytes};
 
 /// An object of ours stands under a name that somebody else took.
 #[derive(Debug, thiserror::Error)]

@@ -2,12 +2,12 @@
 
 use kube::Resource;
 use kube::runtime::events::{Event, EventType};
+use kvorum_api::KvorumCluster;
 
 use super::{Found, Kubernetes, failed};
-use crate::api::KvorumCluster;
-use crate::operator::observed::Observed;
-use crate::operator::platform::{self, PlatformError, Report};
-use crate::operator::reconcile::chain;
+use crate::observed::Observed;
+use crate::platform::{self, PlatformError, Report};
+use crate::reconcile::chain;
 
 /// Kubernetes takes no longer note.
 const NOTE_BYTES_MAX: usize = 1000;

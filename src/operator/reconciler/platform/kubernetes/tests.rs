@@ -3,15 +3,15 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaimStatus, PodCondition, PodStatus,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::KvorumClusterSpec;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::ClusterId;
 
 use super::*;
-use crate::api::KvorumClusterSpec;
-use crate::operator::build;
-use crate::operator::observed::{DiskMark, DiskState, ProcessState};
-use crate::operator::settings::Settings;
-use crate::operator::step::{Birth, Launch, Way};
-use crate::recovery::Epoch;
-use crate::types::ClusterId;
+use crate::build;
+use crate::observed::{DiskMark, DiskState, ProcessState};
+use crate::settings::Settings;
+use crate::step::{Birth, Launch, Way};
 
 const UID: &str = "0f8c";
 

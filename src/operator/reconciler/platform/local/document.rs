@@ -4,8 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::api::{KvorumCluster, KvorumClusterSpec};
-use crate::operator::validate::{Invalid, document};
+use kvorum_api::{KvorumCluster, KvorumClusterSpec};
+
+use crate::validate::{Invalid, document};
 
 /// The watched document.
 pub(super) struct Document {

@@ -9,12 +9,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::api::{KvorumClusterSpec, KvorumClusterStatus};
-use crate::operator::names::{MemberName, discovery_name};
-use crate::operator::observed::{Disk, DiskMark};
+use crate::names::{MemberName, discovery_name};
+use crate::observed::{Disk, DiskMark};
 
 /// The first port that is tried: where clients look for a member when nobody tells them. The next
 /// clusters on this machine come after it.

@@ -22,20 +22,18 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
+use kvorum_api::{KvorumClusterStatus, RetentionPolicy};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::folder::Folder;
 use self::process::Processes;
 use super::{Event, Platform, PlatformError, Report};
-use crate::api::{KvorumClusterStatus, RetentionPolicy};
-use crate::operator::arguments::{Place, arguments};
-use crate::operator::names::{
-    Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, discovery_name,
-};
-use crate::operator::observed::{Confirmed, DiskMark, Identity, Observed, Registry};
-use crate::operator::step::{Launch, Step, Surroundings};
-use crate::operator::validate::Validated;
+use crate::arguments::{Place, arguments};
+use crate::names::{Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, discovery_name};
+use crate::observed::{Confirmed, DiskMark, Identity, Observed, Registry};
+use crate::step::{Launch, Step, Surroundings};
+use crate::validate::Validated;
 
 pub use run::{Error, Options, run};
 

@@ -18,10 +18,10 @@ use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 
 use super::folder::{self, Folder};
-use crate::operator::names::{Addressing, MemberName, discovery_name};
-use crate::operator::observed::{Process, ProcessState, Service};
-use crate::operator::platform::last_words;
-use crate::operator::settings::Settings;
+use crate::names::{Addressing, MemberName, discovery_name};
+use crate::observed::{Process, ProcessState, Service};
+use crate::platform::last_words;
+use crate::settings::Settings;
 
 /// A member that has not gone this long after it was told to is killed. Handing over and closing
 /// take well under a second.

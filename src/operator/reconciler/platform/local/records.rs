@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::net::UdpSocket;
 
-use crate::operator::names::{Addressing, MemberName};
+use crate::names::{Addressing, MemberName};
 
 const SERVICE: &str = "_etcd-server._tcp";
 
@@ -115,7 +115,7 @@ fn question(message: &[u8]) -> Option<(String, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::{Names, SrvTarget};
+    use kvorum_client::{Names, SrvTarget};
 
     #[tokio::test]
     async fn members_that_were_begun_are_listed() {

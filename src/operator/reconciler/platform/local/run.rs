@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kvorum_api::{ConditionStatus, ConditionType, GROUP, KvorumCluster};
 use rand::Rng;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -16,11 +17,10 @@ use super::process::Processes;
 use super::records::Records;
 use super::screen::{Screen, View};
 use super::{Event, Local, Report};
-use crate::api::{ConditionStatus, ConditionType, GROUP, KvorumCluster};
-use crate::operator::names::discovery_name;
-use crate::operator::reconcile::{Reconciler, chain};
-use crate::operator::tenure::Tenure;
-use crate::operator::validate::Invalid;
+use crate::names::discovery_name;
+use crate::reconcile::{Reconciler, chain};
+use crate::tenure::Tenure;
+use crate::validate::Invalid;
 
 /// How often the document is looked at.
 const DOCUMENT_EVERY: Duration = Duration::from_millis(250);

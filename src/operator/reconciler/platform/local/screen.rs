@@ -6,9 +6,10 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use crate::api::{ConditionType, KvorumClusterStatus, MemberStatus};
-use crate::operator::names::{Addressing, MemberName};
-use crate::operator::platform::Event;
+use kvorum_api::{ConditionType, KvorumClusterStatus, MemberStatus};
+
+use crate::names::{Addressing, MemberName};
+use crate::platform::Event;
 
 /// A terminal that does not tell its size is taken for this one.
 const SIZE: Size = Size { columns: 80, rows: 24 };
@@ -214,7 +215,7 @@ fn words(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{MemberHealth, MemberRole, MemberState, Operation, OperationKind, Phase};
+    use kvorum_api::{MemberHealth, MemberRole, MemberState, Operation, OperationKind, Phase};
 
     fn member(cluster: &str, ordinal: u32, leader: bool) -> MemberStatus {
         MemberStatus {
@@ -268,7 +269,7 @@ why    the cluster has 3 members, spec.replicas is 5";
 
     #[test]
     fn the_longest_name_and_any_problem_fit_eighty_columns() {
-        let name = "n".repeat(crate::api::NAME_CHARACTERS_MAX);
+        let name = "n".repeat(kvorum_api::NAME_CHARACTERS_MAX);
         let lines = shown(&name, Some(&format!("spec.x is {}: must\n be \x1b[2Jgood", "y".repeat(200))));
         for line in &lines {
             assert!(line.chars().count() < 80 && !line.contains(char::is_control), "{line:?}");

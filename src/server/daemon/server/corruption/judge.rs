@@ -6,9 +6,8 @@
 
 use std::fmt;
 
+use kvorum_core::types::{LogIndex, MemberId, Revision};
 use serde::{Deserialize, Serialize};
-
-use crate::types::{LogIndex, MemberId, Revision};
 
 /// What every member is asked for: the same for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

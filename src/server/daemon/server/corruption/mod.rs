@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use judge::{Data, Question, Said, Verdict, describe, judge};
+use kvorum_client::{Agreement, Client, Compared, Names, Timeouts};
+use kvorum_core::clock::Clock;
+use kvorum_core::membership::{Alarm, AlarmKind, Member};
+use kvorum_core::types::{ClusterId, LogIndex, MemberId, Revision};
+use kvorum_raft::{self as raft, Handle};
+use kvorum_state::apply::{Command, State};
+use kvorum_telemetry::metrics::Metrics;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::apply::{Command, State};
-use crate::client::{Agreement, Client, Compared, Names, Timeouts};
-use crate::clock::Clock;
-use crate::membership::{Alarm, AlarmKind, Member};
-use crate::raft::{self, Handle};
-use crate::telemetry::metrics::Metrics;
-use crate::types::{ClusterId, LogIndex, MemberId, Revision};
-use judge::{Data, Question, Said, Verdict, describe, judge};
 pub(super) use routes::peer as peer_routes;
 
 /// For one member's answer: a large history takes long to hash.
@@ -251,7 +251,9 @@ impl Checker {
         let hash = tokio::task::spawn_blocking(move || store.hash_anew(question.revision)).await.ok()?;
         match hash {
             Ok((hash, _)) => Some(Data::Hash { hash: hash.hash, compacted: hash.compact_revision }),
-            Err(crate::mvcc::Error::FutureRevision) if applied >= question.applied => Some(Data::Short),
+            Err(kvorum_state::mvcc::Error::FutureRevision) if applied >= question.applied => {
+                Some(Data::Short)
+            }
             Err(_) => None,
         }
     }

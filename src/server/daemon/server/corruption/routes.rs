@@ -7,13 +7,13 @@ use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
 use http::Method;
+use kvorum_core::types::{LogIndex, Revision};
+use kvorum_telemetry::http_guard::plain;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::Checker;
 use super::judge::{Data, Question};
-use crate::telemetry::http_guard::plain;
-use crate::types::{LogIndex, Revision};
 
 pub(super) const LOOK_PATH: &str = "/kvorum/data/look";
 

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 
+use kvorum_core::types::{LogIndex, MemberId};
+
 use super::*;
-use crate::operator::observed::{Answer, Told};
-use crate::operator::validate::validate;
-use crate::types::{LogIndex, MemberId};
+use crate::observed::{Answer, Told};
+use crate::validate::validate;
 
 /// Three members that serve and refuse changes by hand, as one pass after another sees them.
 struct Story {
@@ -15,7 +16,7 @@ struct Story {
 
 impl Story {
     fn new() -> Story {
-        let mut observed = crate::operator::report::tests::look(&[]);
+        let mut observed = crate::report::tests::look(&[]);
         let ids: Vec<MemberId> = observed.told().map(|(_, told)| told.member).collect();
         observed.guards =
             ids.into_iter().map(|id| (id, Guard { managed: true, synced: true })).collect::<BTreeMap<_, _>>();
@@ -33,7 +34,7 @@ impl Story {
         story
     }
 
-    fn lists(&mut self) -> impl Iterator<Item = &mut crate::operator::observed::MemberList> {
+    fn lists(&mut self) -> impl Iterator<Item = &mut crate::observed::MemberList> {
         self.observed.answers.values_mut().filter_map(|answer| match answer {
             Answer::Told(Told { list, .. }) => list.as_mut(),
             _ => None,

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::super::model::{Decision, World};
 use super::moves::{Move, advances, disturbances, take, times};
 use super::{Bounds, Budget, Scope};
-use crate::operator::step::Step;
+use crate::step::Step;
 
 /// What comes of a world.
 pub(super) struct Expansion {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::super::model::{Decision, World};
 use super::{Bounds, Budget, Scope};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Node, ProcessState};
+use crate::names::MemberName;
+use crate::observed::{Node, ProcessState};
 
 /// One thing that happens.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -7,14 +7,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 
 use jiff::SignedDuration;
+use kvorum_api::{MemberStatus, OperationKind, RecordedMember, RecoveryPlan, RecoveryStatus};
+use kvorum_core::recovery::{Epoch, LogId, Token};
+use kvorum_core::types::{LogIndex, MemberId, Term};
 
 use super::logs::Log;
 use super::{World, WorldDisk, WorldProcess};
-use crate::api::{MemberStatus, OperationKind, RecordedMember, RecoveryPlan, RecoveryStatus};
-use crate::operator::names::MemberName;
-use crate::operator::observed::Listed;
-use crate::recovery::{Epoch, LogId, Token};
-use crate::types::{LogIndex, MemberId, Term};
+use crate::names::MemberName;
+use crate::observed::Listed;
 
 /// What clients are led away in, links settle in, and `spec.recovery.detectionWindowSeconds`, ...
 const SHORT: SignedDuration = SignedDuration::from_secs(10);
@@ -47,7 +47,7 @@ impl Key {
 impl World {
     /// Equal for worlds from which the same things can happen: at a hundred million worlds two others share
     /// one by a chance of one in 10^22.
-    pub(in crate::operator::plan::tests) fn key(&self) -> u128 {
+    pub(in crate::plan::tests) fn key(&self) -> u128 {
         let ranks = Ranks::of(self);
         let mut key = Key(Vec::with_capacity(2048));
         let recovery = &self.spec.recovery;

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use kvorum_core::recovery::{Config, LogId};
+use kvorum_core::types::{LogIndex, MemberId, Term};
+
 use super::{LAST, World};
-use crate::operator::names::MemberName;
-use crate::operator::observed::Listed;
-use crate::recovery::{Config, LogId};
-use crate::types::{LogIndex, MemberId, Term};
+use crate::names::MemberName;
+use crate::observed::Listed;
 
 /// So many entries are written at a time. A member knows one entry less to be committed than it holds;
 /// that difference is never what tells two logs apart.
@@ -15,11 +16,11 @@ const AT_ONCE: u64 = 10;
 
 /// A log.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::operator::plan::tests) struct Log {
+pub(in crate::plan::tests) struct Log {
     /// The first entry of each term.
     terms: Vec<LogId>,
     /// The index of the last entry.
-    pub(in crate::operator::plan::tests) last: u64,
+    pub(in crate::plan::tests) last: u64,
     /// The last membership; `None` where nobody writes: then every log has that of today.
     config: Option<Arc<Config>>,
 }
@@ -74,7 +75,7 @@ impl Log {
 
 impl World {
     /// From now on clients write, and every leader has a term of its own.
-    pub(in crate::operator::plan::tests) fn begin_to_write(&mut self) {
+    pub(in crate::plan::tests) fn begin_to_write(&mut self) {
         self.log.config = Some(Arc::new(self.config()));
         let log = self.log.clone();
         self.disks.values_mut().for_each(|disk| disk.log = log.clone());
@@ -103,7 +104,7 @@ impl World {
     }
 
     /// An entry is acknowledged: all that serve have it, but for one. `false` when they are no majority.
-    pub(in crate::operator::plan::tests) fn write(&mut self, lacks: Option<&MemberName>) -> bool {
+    pub(in crate::plan::tests) fn write(&mut self, lacks: Option<&MemberName>) -> bool {
         let Some(leader) = self.leading() else { return false };
         let lacks = self.list.iter().find(|listed| lacks.is_some() && self.name_of(listed).as_ref() == lacks);
         let votes = lacks.is_some_and(|lacks| !lacks.learner && self.serves(lacks));
@@ -142,7 +143,7 @@ impl World {
     }
 
     /// The leader has an entry that it has yet to send to anybody. `false` when it has one already.
-    pub(in crate::operator::plan::tests) fn write_alone(&mut self) -> bool {
+    pub(in crate::plan::tests) fn write_alone(&mut self) -> bool {
         let Some(leader) = self.leading() else { return false };
         let (term, sent) = (self.term, self.log.last);
         let disk = self.disks.get_mut(&leader).filter(|disk| disk.log.last == sent);

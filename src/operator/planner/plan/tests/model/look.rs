@@ -4,33 +4,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use kvorum_api::MembershipMode;
+use kvorum_core::recovery::{CHECKSUM_OK, Position};
+use kvorum_core::types::{LogIndex, MemberId, Release};
+
 use super::shared::Shared;
 use super::{LAST, SETTLED_AFTER, World, WorldDisk, WorldProcess, node_of};
-use crate::api::MembershipMode;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{
+use crate::names::MemberName;
+use crate::observed::{
     Answer, Disk, DiskFault, DiskMark, DiskState, Guard, Identity, Links, Listed, Measured, MemberList, Node,
     Observed, Process, ProcessState, Registry, Stand, TokenState, Told, Unborn,
 };
-use crate::operator::step::{Birth, Surroundings, Way};
-use crate::recovery::{CHECKSUM_OK, Position};
-use crate::types::{LogIndex, MemberId, Release};
+use crate::step::{Birth, Surroundings, Way};
 
 /// What a member says of a disk that is not to be trusted.
 const DAMAGE: &str = "a checksum of the log does not fit";
 
 /// What a pass of the operator goes by.
 #[derive(Clone)]
-pub(in crate::operator::plan::tests) struct Look {
-    pub(in crate::operator::plan::tests) seen: Observed,
-    pub(in crate::operator::plan::tests) found: Found,
+pub(in crate::plan::tests) struct Look {
+    pub(in crate::plan::tests) seen: Observed,
+    pub(in crate::plan::tests) found: Found,
 }
 
 /// The very objects that were found.
 #[derive(Clone)]
-pub(in crate::operator::plan::tests) struct Found {
-    pub(in crate::operator::plan::tests) processes: Shared<BTreeMap<MemberName, WorldProcess>>,
-    pub(in crate::operator::plan::tests) disks: Shared<BTreeMap<MemberName, WorldDisk>>,
+pub(in crate::plan::tests) struct Found {
+    pub(in crate::plan::tests) processes: Shared<BTreeMap<MemberName, WorldProcess>>,
+    pub(in crate::plan::tests) disks: Shared<BTreeMap<MemberName, WorldDisk>>,
     pub(super) service_made: u32,
 }
 
@@ -68,13 +69,13 @@ impl Found {
 
 impl World {
     /// What the operator would see now.
-    pub(in crate::operator::plan::tests) fn look(&mut self) -> Look {
+    pub(in crate::plan::tests) fn look(&mut self) -> Look {
         self.connect();
         let (processes, disks) = (self.processes.clone(), self.disks.clone());
         Look { seen: self.observe(), found: Found { processes, disks, service_made: self.service_made } }
     }
 
-    pub(in crate::operator::plan::tests) fn observe(&self) -> Observed {
+    pub(in crate::plan::tests) fn observe(&self) -> Observed {
         let processes = self.processes.iter().map(|(name, process)| {
             let running = process.state == ProcessState::Running;
             let process = Process {
@@ -190,7 +191,7 @@ impl World {
     }
 
     /// Whoever serves is connected, and nobody else.
-    pub(in crate::operator::plan::tests) fn connect(&mut self) {
+    pub(in crate::plan::tests) fn connect(&mut self) {
         let serving: BTreeSet<_> =
             self.list.iter().filter(|listed| self.serves(listed)).map(|listed| listed.id).collect();
         self.connected_since.retain(|id, _| serving.contains(id));

@@ -2,12 +2,13 @@
 //! operator asks them to. What must never be: two lives of a cluster that can both decide, and an
 //! acknowledged write that is given up unsaid.
 
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+use kvorum_core::recovery::{self, CHECKSUM_OK, Epoch, Known, Survivor, Token};
+
 use super::{World, WorldDisk};
-use crate::api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskState, Listed, Node, Observed};
-use crate::operator::plan::safety::quorum;
-use crate::recovery::{self, CHECKSUM_OK, Epoch, Known, Survivor, Token};
+use crate::names::MemberName;
+use crate::observed::{DiskState, Listed, Node, Observed};
+use crate::plan::safety::quorum;
 
 /// What the status asks of people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -82,7 +83,7 @@ impl World {
     /// As docs/operations/majority-lost.md says: the operator pauses, nothing runs any more, the directories that can
     /// be had come to a plan, the other disks are taken away, and the operator goes on. `false` when there is nothing
     /// to begin anew with.
-    pub(in crate::operator::plan::tests) fn recover_by_hand(&mut self) -> bool {
+    pub(in crate::plan::tests) fn recover_by_hand(&mut self) -> bool {
         let can_be_had = |(name, disk): &(&MemberName, &WorldDisk)| {
             let is_there = disk.state == DiskState::Usable && self.node(name) != Node::Gone;
             is_there && disk.data.is_some() && !disk.mark.retired && !self.cut_off.contains(*name)
@@ -222,7 +223,7 @@ impl World {
     }
 
     /// A person does what the status asks for. `false` when it asks for nothing.
-    pub(in crate::operator::plan::tests) fn help(&mut self) -> bool {
+    pub(in crate::plan::tests) fn help(&mut self) -> bool {
         let unusable = |node: &Node| matches!(node, Node::Cordoned | Node::Emptied);
         let nodes = self.nodes.len();
         self.nodes.retain(|_, node| !unusable(node));

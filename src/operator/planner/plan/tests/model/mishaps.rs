@@ -3,12 +3,12 @@
 use jiff::SignedDuration;
 
 use super::World;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Node, ProcessState};
+use crate::names::MemberName;
+use crate::observed::{Node, ProcessState};
 
 impl World {
     /// Its process is gone, its disk stays.
-    pub(in crate::operator::plan::tests) fn kill(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn kill(&mut self, member: &MemberName) {
         self.tell(|| format!("{member} is killed"));
         if let Some(disk) = self.disks.get(member) {
             self.leave.remove(&disk.life);
@@ -20,18 +20,14 @@ impl World {
     }
 
     /// What ends again and again runs for a moment.
-    pub(in crate::operator::plan::tests) fn try_again(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn try_again(&mut self, member: &MemberName) {
         if let Some(process) = self.processes.get_mut(member) {
             (process.state, process.tried_again) = (ProcessState::Running, true);
         }
     }
 
     /// In place of its disk it is given a copy of another member's.
-    pub(in crate::operator::plan::tests) fn mistake_disk(
-        &mut self,
-        member: &MemberName,
-        others: &MemberName,
-    ) {
+    pub(in crate::plan::tests) fn mistake_disk(&mut self, member: &MemberName, others: &MemberName) {
         let data = self.data(others);
         if let Some(disk) = self.disks.get_mut(member) {
             disk.data = data;
@@ -40,23 +36,23 @@ impl World {
     }
 
     /// Its process and its disk are gone.
-    pub(in crate::operator::plan::tests) fn lose_disk(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn lose_disk(&mut self, member: &MemberName) {
         self.disks.remove(member);
         self.kill(member);
     }
 
-    pub(in crate::operator::plan::tests) fn set_node(&mut self, member: &MemberName, node: Node) {
+    pub(in crate::plan::tests) fn set_node(&mut self, member: &MemberName, node: Node) {
         self.nodes.insert(member.clone(), node);
     }
 
     /// It runs, and nobody hears of it.
-    pub(in crate::operator::plan::tests) fn cut_off(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn cut_off(&mut self, member: &MemberName) {
         self.cut_off.insert(member.clone());
         self.elect();
     }
 
     /// Nothing keeps it from the others any more, nor them from it. `false` when nothing did.
-    pub(in crate::operator::plan::tests) fn come_back(&mut self, member: &MemberName) -> bool {
+    pub(in crate::plan::tests) fn come_back(&mut self, member: &MemberName) -> bool {
         let away =
             [self.cut_off.remove(member), self.stuck.remove(member), self.nodes.remove(member).is_some()];
         self.elect();
@@ -64,25 +60,25 @@ impl World {
     }
 
     /// So much time goes by.
-    pub(in crate::operator::plan::tests) fn wait(&mut self, seconds: i64) {
+    pub(in crate::plan::tests) fn wait(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
     }
 
     /// Its process is gone, and nothing tells that it was ever there.
-    pub(in crate::operator::plan::tests) fn lose_process(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn lose_process(&mut self, member: &MemberName) {
         self.tell(|| format!("the process of {member} vanishes"));
         self.processes.remove(member);
         self.elect();
     }
 
     /// Its node is gone, and its process with it.
-    pub(in crate::operator::plan::tests) fn lose_node(&mut self, member: &MemberName) {
+    pub(in crate::plan::tests) fn lose_node(&mut self, member: &MemberName) {
         self.set_node(member, Node::Gone);
         self.lose_process(member);
     }
 
     /// As `kubectl drain` does: the node takes nobody, and the member is told to go.
-    pub(in crate::operator::plan::tests) fn drain(&mut self, name: &MemberName) {
+    pub(in crate::plan::tests) fn drain(&mut self, name: &MemberName) {
         self.tell(|| format!("the node of {name} is drained"));
         self.nodes.insert(name.clone(), Node::Cordoned);
         if let Some(process) = self.processes.get_mut(name) {

@@ -1,48 +1,48 @@
 //! A pass of the operator: it looks, makes up its mind, and acts on that, whatever has happened since.
 
 use jiff::SignedDuration;
+use kvorum_api::KvorumClusterStatus;
 
 use super::World;
 use super::look::{Drift, Look};
 use super::shared::Shared;
-use crate::api::KvorumClusterStatus;
-use crate::operator::plan::{plan, record_guard, surroundings};
-use crate::operator::platform::{Event, Report};
-use crate::operator::reason::{Reason, RecoveryStage};
-use crate::operator::report::{Outcome, report};
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::{as_valid, validate};
+use crate::plan::{plan, record_guard, surroundings};
+use crate::reason::{Reason, RecoveryStage};
+use crate::report::{Event, Report};
+use crate::report::{Outcome, report};
+use crate::step::{Plan, Step};
+use crate::validate::{as_valid, validate};
 
 /// What the operator makes of a look, before it does anything. All that depends on nothing else stands here, so that
 /// whoever tries what may happen in between makes it out once.
-pub(in crate::operator::plan::tests) struct Decision {
+pub(in crate::plan::tests) struct Decision {
     look: Look,
-    pub(in crate::operator::plan::tests) plan: Plan,
+    pub(in crate::plan::tests) plan: Plan,
     told: (Shared<KvorumClusterStatus>, Option<Event>),
 }
 
 impl World {
     /// From now on time passes only when it is told to, and nobody takes down what happens.
-    pub(in crate::operator::plan::tests) fn stand_still(&mut self) {
+    pub(in crate::plan::tests) fn stand_still(&mut self) {
         (self.seconds_per_pass, self.is_told) = (0, false);
     }
 
     /// One pass of the operator. `part` below 1.0 stops it in the middle of performing, as a crash
     /// does; `published` tells whether it came to write its status.
-    pub(in crate::operator::plan::tests) fn pass(&mut self, part: f64, published: bool) -> Plan {
+    pub(in crate::plan::tests) fn pass(&mut self, part: f64, published: bool) -> Plan {
         let decision = self.decide();
         self.act(&decision, part, published);
         decision.plan
     }
 
     /// A whole pass that acts on what was seen, which may be over.
-    pub(in crate::operator::plan::tests) fn pass_seeing(&mut self, look: &Look) -> Plan {
+    pub(in crate::plan::tests) fn pass_seeing(&mut self, look: &Look) -> Plan {
         let decision = self.decide_on(look.clone());
         self.act_late(&decision);
         decision.plan
     }
 
-    pub(in crate::operator::plan::tests) fn decide(&mut self) -> Decision {
+    pub(in crate::plan::tests) fn decide(&mut self) -> Decision {
         let look = self.look();
         self.decide_on(look)
     }
@@ -77,7 +77,7 @@ impl World {
     }
 
     /// Performs what was decided on this very world.
-    pub(in crate::operator::plan::tests) fn act(&mut self, decision: &Decision, part: f64, published: bool) {
+    pub(in crate::plan::tests) fn act(&mut self, decision: &Decision, part: f64, published: bool) {
         let Decision { look, plan, told } = decision;
         self.now += SignedDuration::from_secs(self.seconds_per_pass);
         self.event = None;
@@ -96,7 +96,7 @@ impl World {
     }
 
     /// Something has happened since the operator looked.
-    pub(in crate::operator::plan::tests) fn act_late(&mut self, decision: &Decision) {
+    pub(in crate::plan::tests) fn act_late(&mut self, decision: &Decision) {
         self.overtaken = true;
         self.act(decision, 1.0, true);
         self.overtaken = false;

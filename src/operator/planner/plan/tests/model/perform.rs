@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_api::RetentionPolicy;
+use kvorum_core::types::{LogIndex, MemberId};
+
 use super::look::{Drift, Found, Look};
 use super::{World, WorldDisk, WorldProcess};
-use crate::api::RetentionPolicy;
-use crate::operator::names::MemberName;
-use crate::operator::observed::{DiskMark, DiskState, Listed, ProcessState, Service};
-use crate::operator::plan::safety::quorum;
-use crate::operator::settings::Settings;
-use crate::operator::step::{Grant, Launch, Plan, Step};
-use crate::types::{LogIndex, MemberId};
+use crate::names::MemberName;
+use crate::observed::{DiskMark, DiskState, Listed, ProcessState, Service};
+use crate::plan::safety::quorum;
+use crate::settings::Settings;
+use crate::step::{Grant, Launch, Plan, Step};
 
 /// `false` when it failed. That ends the step.
 type Call<'a> = Box<dyn FnOnce(&mut World) -> bool + 'a>;
@@ -22,7 +23,7 @@ fn call<'a>(call: impl FnOnce(&mut World) -> bool + 'a) -> Call<'a> {
 
 impl World {
     /// The step of a plan that was made known long ago, by an operator that has slept since.
-    pub(in crate::operator::plan::tests) fn perform_late(&mut self, plan: &Plan, look: &Look) {
+    pub(in crate::plan::tests) fn perform_late(&mut self, plan: &Plan, look: &Look) {
         self.overtaken = true;
         self.perform(&plan.step, 1.0, look);
         self.check();

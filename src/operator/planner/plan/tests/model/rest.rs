@@ -1,10 +1,11 @@
 //! How a world comes to rest, and what it has to be then.
 
+use kvorum_api::RetentionPolicy;
+
 use super::{World, WorldDisk};
-use crate::api::RetentionPolicy;
-use crate::operator::reason::WaitingOn;
-use crate::operator::step::{Plan, Step};
-use crate::operator::validate::as_valid;
+use crate::reason::WaitingOn;
+use crate::step::{Plan, Step};
+use crate::validate::as_valid;
 
 /// More moves than any story takes.
 const MOVES_MAX: usize = 500;
@@ -12,12 +13,12 @@ const MOVES_MAX: usize = 500;
 impl World {
     /// Passes and moves, all that are possible, until the operator has nothing to do. Returns the
     /// story: each step and what was waited for, once.
-    pub(in crate::operator::plan::tests) fn settle(&mut self) -> Vec<String> {
+    pub(in crate::plan::tests) fn settle(&mut self) -> Vec<String> {
         self.settle_until(|_| false)
     }
 
     /// The same, unless a pass comes to what is waited for before.
-    pub(in crate::operator::plan::tests) fn settle_until(
+    pub(in crate::plan::tests) fn settle_until(
         &mut self,
         mut is_it: impl FnMut(&Plan) -> bool,
     ) -> Vec<String> {
@@ -51,7 +52,7 @@ impl World {
     }
 
     /// As the spec says, and quiet: another pass plans nothing and changes no status.
-    pub(in crate::operator::plan::tests) fn assert_at_rest(&mut self) {
+    pub(in crate::plan::tests) fn assert_at_rest(&mut self) {
         let status = self.status.clone();
         let plan = self.pass(1.0, true);
         assert_eq!(plan.step, Step::Nothing, "{}", plan.reason);
@@ -61,11 +62,11 @@ impl World {
 
     /// Whether the operator can bring the cluster to what the spec says without a person: a majority
     /// serves, and of one or two members none is lost.
-    pub(in crate::operator::plan::tests) fn can_be_mended(&self) -> bool {
+    pub(in crate::plan::tests) fn can_be_mended(&self) -> bool {
         self.quorate() && (self.voters() > 2 || self.serving_voters() == self.voters())
     }
 
-    pub(in crate::operator::plan::tests) fn assert_as_specified(&self) {
+    pub(in crate::plan::tests) fn assert_as_specified(&self) {
         if self.deleting || self.spec.hibernate {
             let is_deleted =
                 self.deleting && self.spec.storage.retention.on_delete == RetentionPolicy::Delete;
@@ -83,7 +84,7 @@ impl World {
     }
 
     /// What became of it all, but for names and identities: members, disks, processes and what is told.
-    pub(in crate::operator::plan::tests) fn outcome(&self) -> String {
+    pub(in crate::plan::tests) fn outcome(&self) -> String {
         let members: Vec<_> = self.list.iter().map(|listed| (listed.started(), listed.learner)).collect();
         // What an operator that slept makes for a member that has left is empty, and goes after a while.
         let goes =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 /// A part of a world that its copies share until one of them changes it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(in crate::operator::plan::tests) struct Shared<T>(Arc<T>);
+pub(in crate::plan::tests) struct Shared<T>(Arc<T>);
 
 impl<T: PartialEq> Shared<T> {
     /// What is the same stays shared.

@@ -1,9 +1,9 @@
 //! What befalls the operator once, in one of its passes.
 
 use super::Pass;
-use crate::operator::observed::{Answer, Observed, Service};
-use crate::operator::plan::tests::model::{Look, World};
-use crate::operator::step::{Plan, Step};
+use crate::observed::{Answer, Observed, Service};
+use crate::plan::tests::model::{Look, World};
+use crate::step::{Plan, Step};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mishap {

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use kvorum_api::{OnDrain, Phase, RecoveryPolicy, RetentionPolicy, TimingMode};
+use kvorum_core::types::Release;
 use serde_json::{Value, json};
 
-use crate::api::{OnDrain, Phase, RecoveryPolicy, RetentionPolicy, TimingMode};
-use crate::operator::names::MemberName;
-use crate::operator::observed::{Agreement, Compared, DiskState, Node, ProcessState, TokenState};
-use crate::operator::plan::tests::by_hand::{a_member_leaves, a_stranger_joins, a_stranger_leaves};
-use crate::operator::plan::tests::model::World;
-use crate::operator::settings::Settings;
-use crate::types::Release;
+use crate::names::MemberName;
+use crate::observed::{Agreement, Compared, DiskState, Node, ProcessState, TokenState};
+use crate::plan::tests::by_hand::{a_member_leaves, a_stranger_joins, a_stranger_leaves};
+use crate::plan::tests::model::World;
+use crate::settings::Settings;
 
 type Happens = fn(&mut World);
 

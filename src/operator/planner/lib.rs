@@ -1,0 +1,32 @@
+//! The operator's decisions, as pure functions without I/O, clocks or randomness.
+//!
+//! [`validate()`] checks the spec, [`plan()`] picks at most one [`Step`] from the [`Observed`] state, and
+//! [`report`] derives the status and events.
+
+pub mod names;
+pub mod settings;
+pub mod observed;
+pub mod timing;
+pub mod validate;
+pub mod refusal;
+pub mod reason;
+pub mod step;
+pub mod arguments;
+pub mod plan;
+pub mod report;
+
+pub use names::{Addressing, MemberName};
+pub use observed::{
+    Answer, Disk, DiskMark, DiskState, Growth, Identity, Node, Observed, Process, ProcessState, Registry,
+};
+pub use plan::{plan, surroundings};
+pub use reason::{Reason, WaitingOn};
+pub use report::Report;
+pub use settings::Settings;
+pub use step::{Launch, Plan, Step, Surroundings};
+pub use validate::{Invalid, Validated, validate};
+
+/// The explorations spend most of their time allocating.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

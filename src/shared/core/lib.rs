@@ -1,0 +1,8 @@
+//! Types and rules that the server, the operator and the tools share.
+
+pub mod types;
+pub mod clock;
+pub mod dial;
+pub mod flags;
+pub mod membership;
+pub mod recovery;
