@@ -4,7 +4,7 @@
 //! and `ctl` select the parts to build, and are all on by default.
 
 pub use kvorum_client as client;
-pub use kvorum_core::{clock, dial, flags, membership, recovery, types};
+pub use kvorum_core::{clock, dial, feature, flags, membership, reason, recovery, types};
 pub use kvorum_proto as proto;
 pub use kvorum_telemetry as telemetry;
 

@@ -1,6 +1,8 @@
 //! What a member of ours says of its own standing: `/kvorum/state`. The servers write it from these types, too.
 
 use http::Method;
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::{KVORUM_VERSION, MemberId};
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,14 @@ pub struct MemberState {
     pub state: ServerState,
     /// Why it is in that state, or what is wrong; for people. Empty when all is well.
     pub reason: String,
+    /// The machine-readable form of `reason`. Kvorum 0.1 sends none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<ReasonCode>,
+    /// The cluster's feature level, as far as this member has applied the log. Absent unless the member runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<FeatureLevel>,
+    /// The member's own levels.
+    pub member_levels: MemberLevels,
     /// The peers that stand between this member and its duty.
     pub waiting_for: Vec<Waiting>,
     pub position: Position,

@@ -1,6 +1,8 @@
 //! Types and rules that the server, the operator and the tools share.
 
 pub mod types;
+pub mod feature;
+pub mod reason;
 pub mod clock;
 pub mod dial;
 pub mod flags;
