@@ -113,11 +113,7 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
         .await;
         fs::write(&go, "").expect("a file");
         local.ready().await;
-        assert!(
-            local.told().contains("db-0 has lost its disk before the cluster was formed"),
-            "{}",
-            local.told()
-        );
+        assert!(local.told().contains("db-0 lost its volume during bootstrap"), "{}", local.told());
         local.end(bench, load).await;
     });
 }
@@ -152,7 +148,7 @@ fn by_a_token_of_a_discovery_service_and_what_is_said_when_it_is_no_good() {
         let made_up = format!("{}/v2/keys/discovery/made-up", service.url());
         unknown.write(&format!("{{replicas: 1, bootstrap: {{discovery: {{url: \"{made_up}\"}}}}}}"));
         unknown.start();
-        says(&unknown, ConditionReason::DiscoveryTokenUnknown, "is unknown there").await;
+        says(&unknown, ConditionReason::DiscoveryTokenUnknown, "was not found").await;
         assert!(unknown.processes().is_empty());
         let size = "/v2/keys/discovery/made-up/_config/size";
         service.call("PUT", size, "value=1").await.expect("it answers");
@@ -240,7 +236,7 @@ fn a_single_disk_that_is_wiped_founds_nothing_by_itself() {
                 .expect("the data are taken away");
             kill(pid_of(&member));
         });
-        let lost = says(&local, ConditionReason::DataLost, "no new cluster is founded in its place").await;
+        let lost = says(&local, ConditionReason::DataLost, "refusing to bootstrap an empty cluster").await;
         assert_eq!(lost.cluster_id, formed.cluster_id);
         // The old disk is as good as ever.
         local.stop().await;

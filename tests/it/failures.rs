@@ -77,7 +77,7 @@ fn a_member_that_somebody_adds_by_hand_is_left_alone() {
         let available = until("three of four to serve", SETTLES_WITHIN, async || {
             let status = local.status()?;
             let held = status.conditions.iter().find(|held| held.kind == ConditionType::Available);
-            holds(held.is_some_and(|held| held.message == "3 of 4 voters serve"), &status.conditions)
+            holds(held.is_some_and(|held| held.message == "3 of 4 voters are healthy"), &status.conditions)
         });
         available.await;
         load.progress(20, SETTLES_WITHIN).await;

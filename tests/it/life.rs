@@ -37,7 +37,7 @@ fn a_cluster_hibernates_and_wakes_with_its_data() {
         assert_eq!(condition(&asleep, ConditionType::QuorumLost).0, ConditionStatus::False);
         let leader = before.leader.expect("a leader");
         let told = local.told();
-        let stops: Vec<_> = told.lines().filter(|line| line.contains("and keep the disks")).collect();
+        let stops: Vec<_> = told.lines().filter(|line| line.contains("and keep the volumes")).collect();
         assert!(stops.len() == 2 && stops[1].contains(&format!("stop {leader} and")), "{stops:?}");
 
         // The operator is started anew meanwhile, and wakes nobody.
@@ -75,12 +75,12 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
         let now = local.processes();
         let kept = before.iter().filter(|(name, pid)| now.get(*name) == Some(*pid)).count();
         assert_eq!(kept, 2, "{before:?}, {now:?}");
-        says(&local, ConditionReason::Halted, "take it back").await;
+        says(&local, ConditionReason::Halted, "fix or revert").await;
         says(&local, ConditionReason::Halted, "flag provided but not defined: -no-such-flag").await;
         load.progress(20, SETTLES_WITHIN).await;
 
         let mended = local.settle(&good, 3).await;
-        assert_eq!(mended.kvorum_version.as_deref(), Some("0.1"));
+        assert_eq!(mended.kvorum_version.as_deref(), Some("0.2"));
         // A member that was away for a moment is an operation, too, and of no matter here.
         let asked_for = mended.history.iter().filter(|told| told.kind != OperationKind::Restore);
         let operations: Vec<_> = asked_for.map(|told| (told.kind, told.seconds)).collect();
@@ -96,7 +96,7 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
         local.lose_disks(&[1]);
         let others = local.processes();
         local.write(&format!("{{replicas: 3, {patient}, snapshotCount: 5000}}"));
-        local.waits_for("db-1 to be healthy: 2 voters are, 3 are needed").await;
+        local.waits_for("db-1 to be healthy (healthy voters: 2, required: 3)").await;
         load.progress(20, SETTLES_WITHIN).await;
         assert_eq!(local.processes(), others);
         local.bring_back(&[1]);

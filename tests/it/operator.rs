@@ -38,7 +38,7 @@ fn a_member_that_is_too_old_for_its_disk_says_what_is_to_be_done_and_loses_nothi
                 ConditionReason::DowngradeRefused,
             )
             .await;
-        local.waits_for("set the image that was there before, or another of Kvorum 99.1 or later").await;
+        local.waits_for("set spec.image to Kvorum 99.1 or later").await;
         assert!(!is_true(&local.status().expect("a status"), ConditionType::DataLost));
         assert_eq!(fs::read_to_string(&path).expect("it is there"), later.to_string());
         // For the release that was there before, this disk is as it was; and the spec is edited to have it back.
@@ -73,7 +73,7 @@ fn a_document_becomes_a_cluster_that_changes_one_member_at_a_time() {
         local.hand_over_to(5).await;
         let shrunk = local.settle(&spec(3, 5000), 3).await;
         assert_eq!(voters(&shrunk), ["db-0", "db-1", "db-2"]);
-        assert!(local.told().contains("move leadership from db-5"), "{}", local.told());
+        assert!(local.told().contains("transfer leadership from db-5"), "{}", local.told());
         load.progress(50, SETTLES_WITHIN).await;
         // Nobody asked the servers before they would agree.
         assert!(!local.told().contains("unhealthy cluster"), "{}", local.told());
@@ -112,7 +112,7 @@ fn a_document_becomes_a_cluster_that_changes_one_member_at_a_time() {
         let id = again.members[1].id.clone();
         kill(local.processes()["db-1"]);
         until("the death of db-1 to be seen", SETTLES_WITHIN, async || {
-            holds(local.told().contains("start db-1: the process of db-1 is over"), local.told())
+            holds(local.told().contains("start db-1: db-1 terminated"), local.told())
         })
         .await;
         assert_eq!(local.ready().await.members[1].id, id);
@@ -192,7 +192,7 @@ fn members_that_fail_are_replaced() {
         assert!(emptied.join("kept").exists());
         let replaced = local.status().expect("a status").replaced;
         let replaced: Vec<_> = replaced.iter().map(|told| (&*told.member, &*told.because)).collect();
-        assert_eq!(replaced[0], ("db-1", "db-1 has failed: its disk is not there"));
+        assert_eq!(replaced[0], ("db-1", "db-1 has failed: its volume is missing"));
         assert_eq!(replaced[1].0, "db-2", "{replaced:?}");
 
         local.write_asking(SPEC, "replace", "db-0");
@@ -250,7 +250,7 @@ fn wrong_documents_are_told_and_leave_the_cluster_alone() {
         let load = local.load();
         let processes = local.processes();
         let story = [
-            ("{replica: 3}", "spec.replica is unknown: the fields there are"),
+            ("{replica: 3}", "spec.replica is unknown: valid fields are"),
             ("{replicas: 0}", "spec.replicas is 0: must be 1 or more"),
             (
                 "{replicas: 3, timing: {electionTimeoutMs: 400}, storage: {className: fast}}",
@@ -260,7 +260,7 @@ fn wrong_documents_are_told_and_leave_the_cluster_alone() {
                 "{replicas: 3, storage: {className: slow}}",
                 "spec.storage.className is slow: it cannot change after creation; put back fast",
             ),
-            ("[3", "the document is not YAML"),
+            ("[3", "the manifest is not valid YAML"),
         ];
         for (spec, said) in story {
             local.write(spec);
@@ -284,7 +284,7 @@ fn timings_that_do_not_suit_each_other_are_rolled_in_two_goes() {
         load.progress(20, SETTLES_WITHIN).await;
         let told = local.told();
         let rolled = |field: &str| {
-            let because = format!("runs with another {field}");
+            let because = format!("has an outdated {field}");
             told.lines().position(|line| line.contains(" stop db-") && line.contains(&because))
         };
         let first = rolled("spec.timing.electionTimeoutMs").unwrap_or_else(|| panic!("{told}"));

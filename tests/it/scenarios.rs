@@ -109,7 +109,7 @@ fn no_more_members_are_replaced_within_an_hour_than_the_document_allows() {
         local.lose_disks(&[0]);
         local.voters_become(&["db-1", "db-2", "db-3"]).await;
         local.lose_disks(&[1]);
-        local.waits_for("no more than 1 members are replaced within an hour").await;
+        local.waits_for("(spec.replacement.maxPerHour is 1)").await;
         load.progress(20, SETTLES_WITHIN).await;
         local.write("{replicas: 3, replacement: {maxPerHour: 2}}");
         local.voters_become(&["db-2", "db-3", "db-4"]).await;

@@ -422,7 +422,7 @@ pub struct Service {
 impl Service {
     /// Members find it by its name, but nothing answers there.
     pub fn only_named() -> Self {
-        let state = ProcessState::Ended { detail: "only its Service is left".to_owned() };
+        let state = ProcessState::Ended { detail: "its Service exists but its Pod is missing".to_owned() };
         Service { state, settings: Settings::default(), ask_at: None }
     }
 

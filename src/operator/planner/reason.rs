@@ -199,65 +199,67 @@ pub enum WaitingOn {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AsSpecified => f.write_str("the cluster is as the spec says"),
+            Self::AsSpecified => f.write_str("the cluster matches the spec"),
             Self::Deleting => f.write_str("the resource is being deleted"),
-            Self::Paused => f.write_str("spec.paused is true: nothing is changed until it is false"),
+            Self::Paused => f.write_str("reconciliation is paused because spec.paused is true"),
             Self::Hibernated => {
-                f.write_str("spec.hibernate is true: no member runs until it is false; their disks are kept")
+                f.write_str("spec.hibernate is true: members are stopped and their volumes are kept")
             }
-            Self::Waking => f.write_str("spec.hibernate is false again: the members start on their disks"),
-            Self::Form { members: 1 } => f.write_str("the cluster has not formed: its first member starts"),
+            Self::Waking => f.write_str("resuming from hibernation"),
+            Self::Form { members: 1 } => f.write_str("bootstrapping a cluster of 1 member"),
             Self::Form { members } => {
-                write!(f, "the cluster has not formed: its {members} first members start together")
+                write!(f, "bootstrapping a cluster of {members} members")
             }
             Self::FoundingRefused { detail, .. } => f.write_str(detail),
             Self::FoundingDiskLost { members } => write!(
                 f,
-                "the disk of {} was lost after it had leave to found the cluster, and nothing tells whether it held \
-                 data: an empty disk founds nothing by itself",
+                "the volume of {} was lost after its bootstrap grant and may have contained data; \
+                 refusing to bootstrap an empty cluster",
                 listing(members)
             ),
             Self::FounderNodeGone { member, node } => write!(
                 f,
-                "{node} is gone, and with it the disk of {member}, on which no cluster was formed: it is made again \
-                 elsewhere"
+                "node {node} was lost with the volume of {member} before bootstrap completed; \
+                 recreating the volume on another node"
             ),
             Self::BeginAgain { member, attempt } => write!(
                 f,
-                "{member} has lost its disk before the cluster was formed: all begin again with a new token (attempt \
-                 {attempt})"
+                "{member} lost its volume during bootstrap; restarting with a new discovery token \
+                 (attempt {attempt})"
             ),
             Self::DataLost { members, voters } => write!(
                 f,
-                "the cluster is formed, and of its {voters} voters the disks of {} are empty or cannot be trusted: \
-                 no new cluster is founded in its place",
+                "data lost: the volumes of {} are missing, empty or corrupt (cluster size {voters}); \
+                 refusing to bootstrap an empty cluster",
                 members.join(", ")
             ),
-            Self::DiscoveryOver => {
-                f.write_str("the cluster is formed, and nobody needs the discovery service any more")
-            }
+            Self::DiscoveryOver => f.write_str("bootstrap is complete"),
             Self::Adopt { members } => {
                 write!(
                     f,
-                    "the disks of all {members} members of an earlier cluster of this name are taken over"
+                    "adopting the volumes of all {members} members of a previous cluster with this name"
                 )
             }
             Self::ForeignDisks { detail } => f.write_str(detail),
-            Self::Drift => f.write_str("objects around the members are not what they should be"),
+            Self::Drift => f.write_str("owned resources are out of date"),
             Self::QuorumLost { healthy, voters } => {
-                write!(f, "{healthy} of {voters} voters serve, {} are needed", voters / 2 + 1)
+                write!(
+                    f,
+                    "quorum lost: {healthy} of {voters} voters are healthy, {} required",
+                    voters / 2 + 1
+                )
             }
             Self::SplitIdentity { detail } => f.write_str(detail),
-            Self::MemberWithoutProcess { member } => write!(f, "{member} is a member and has no process"),
-            Self::ProcessEnded { member, detail } => write!(f, "the process of {member} is over: {detail}"),
+            Self::MemberWithoutProcess { member } => write!(f, "{member} is not running"),
+            Self::ProcessEnded { member, detail } => write!(f, "{member} terminated: {detail}"),
             Self::ProcessOutdated { member, detail } => {
-                write!(f, "{member} does not run ({detail}) and the spec has changed since it was made")
+                write!(f, "{member} cannot start ({detail}) and the spec has changed")
             }
-            Self::ProcessWithoutMember { member } => write!(f, "{member} runs and is not a member"),
-            Self::DiskMissing { member } => write!(f, "the disk of {member} is not there"),
-            Self::DiskWithoutMember { member } => write!(f, "{member} has left and its disk is still there"),
-            Self::LearnerInStep { member } => write!(f, "learner {member} is in step"),
-            Self::LearnerCatchesUp { member } => write!(f, "learner {member} catches up"),
+            Self::ProcessWithoutMember { member } => write!(f, "{member} is no longer a member"),
+            Self::DiskMissing { member } => write!(f, "the volume of {member} is missing"),
+            Self::DiskWithoutMember { member } => write!(f, "{member} was removed from the cluster"),
+            Self::LearnerInStep { member } => write!(f, "learner {member} is in sync"),
+            Self::LearnerCatchesUp { member } => write!(f, "learner {member} is catching up"),
             Self::TooFew { have, want } => {
                 write!(f, "the cluster has {have} members, spec.replicas is {want}")
             }
@@ -265,30 +267,32 @@ impl fmt::Display for Reason {
                 write!(f, "the cluster has {have} members, spec.replicas is {want}")
             }
             Self::SettingsDiffer { member, fields } => {
-                write!(f, "{member} runs with another {}", fields.join(", "))
+                write!(f, "rolling update: {member} has an outdated {}", fields.join(", "))
             }
             Self::Halted { member, why } => why.tell(member, f),
-            Self::LeaderGoesLast { member } => write!(f, "{member} is next and leads: it hands over first"),
+            Self::LeaderGoesLast { member } => write!(f, "{member} is the leader and is about to stop"),
             Self::ForeignMembers { names } => {
                 write!(
                     f,
-                    "members that the operator did not make are counted and left alone, and until they are gone \
-                     it adds none, and removes only who has lost its disk: {}",
+                    "found unmanaged members: {}; until you remove them, the operator adds no members \
+                     and removes only members that lost their volume",
                     names.join(", ")
                 )
             }
             Self::MemberFailed { member, why } => write!(f, "{member} has failed: {why}"),
             Self::NodeDrained { member, node } => {
-                write!(f, "{member} moves: {node} is drained, and its disk can be used nowhere else")
+                write!(f, "migrating {member}: its volume is bound to drained node {node}")
             }
-            Self::QuarantineOver { member, why } => write!(f, "the disk of {member} was kept, {why}"),
-            Self::AskedToMove { member } => write!(f, "{REPLACE} asks for {member} to be moved"),
-            Self::MemberUnhealthy { members } => write!(f, "not healthy: {}", listing(members)),
+            Self::QuarantineOver { member, why } => {
+                write!(f, "the quarantine of volume {member} has ended: {why}")
+            }
+            Self::AskedToMove { member } => write!(f, "{REPLACE} requests replacement of {member}"),
+            Self::MemberUnhealthy { members } => write!(f, "unhealthy members: {}", listing(members)),
             Self::Recover { lost, voters, stage, plan } => {
                 if !lost.is_empty() {
                     let left = voters - lost.len().min(*voters);
                     let verb = if lost.len() == 1 { "is" } else { "are" };
-                    write!(f, "{} {verb} lost, {left} of {voters} voters may be left; ", lost.join(", "))?;
+                    write!(f, "{} {verb} lost, at most {left} of {voters} voters remain; ", lost.join(", "))?;
                 }
                 stage.fmt(f)?;
                 plan.as_ref().map_or(Ok(()), |plan| {
@@ -296,10 +300,10 @@ impl fmt::Display for Reason {
                 })
             }
             Self::HoldOver { member } => {
-                write!(f, "{member} holds still, and a majority may come together with it")
+                write!(f, "{member} is in inspect-only mode and can help restore quorum")
             }
             Self::BeginEmpty { cluster } => {
-                write!(f, "cluster {cluster}, whose disks are all lost, was given up for an empty one")
+                write!(f, "cluster {cluster} lost all volumes; starting an empty cluster as confirmed")
             }
         }
     }
@@ -310,55 +314,62 @@ impl fmt::Display for WaitingOn {
         match self {
             Self::Starting { members } => write!(f, "{} to start", listing(members)),
             Self::Stopping { members } => write!(f, "{} to stop", listing(members)),
-            Self::LedAway { members } => write!(f, "clients to be led away from {}", listing(members)),
+            Self::LedAway { members } => {
+                write!(f, "{} to be removed from the Service endpoints", listing(members))
+            }
             Self::CatchUp { member } => write!(f, "{member} to catch up"),
             Self::Health { members, healthy, needed } => {
-                write!(f, "{} to be healthy: {healthy} voters are, {needed} are needed", listing(members))
-            }
-            Self::Settled { members, counted, needed } => {
-                let members = listing(members);
                 write!(
                     f,
-                    "{members} to have been connected to the leader for 5 s: until then the servers count \
-                     {counted} voters and need {needed} for a change"
+                    "{} to be healthy (healthy voters: {healthy}, required: {needed})",
+                    listing(members)
                 )
             }
+            Self::Settled { members, .. } => {
+                let members = listing(members);
+                write!(f, "{members} to stay connected to the leader for 5 s")
+            }
             Self::Return { member, replaced_at } => {
-                write!(f, "{member} to come back; it is replaced at {}", replaced_at.strftime(TO_THE_SECOND))
+                write!(
+                    f,
+                    "{member} to recover; it will be replaced at {}",
+                    replaced_at.strftime(TO_THE_SECOND)
+                )
             }
             Self::Node { member, node } => write!(
                 f,
-                "{node}, which is cordoned, to take {member} again; with spec.replacement.onDrain Migrate \
-                 another would take its place"
+                "node {node} to be uncordoned so that {member} can start; set spec.replacement.onDrain \
+                 to Migrate to replace the member instead"
             ),
             Self::NodeOpen { member, node } => {
-                write!(
-                    f,
-                    "{node}, which is cordoned, to be open again: {member} could not come back to it now"
-                )
+                write!(f, "node {node} to be uncordoned so that {member} can be restarted")
             }
             Self::Budget { per_hour, again_at } => {
                 let again_at = again_at.strftime(TO_THE_SECOND);
-                write!(f, "{again_at}: no more than {per_hour} members are replaced within an hour")
+                write!(
+                    f,
+                    "the replacement rate limit to reset at {again_at} (spec.replacement.maxPerHour is \
+                     {per_hour})"
+                )
             }
-            Self::Quorum => f.write_str("a majority of the voters to serve again"),
-            Self::Answers => f.write_str("a member to answer with the list of members"),
+            Self::Quorum => f.write_str("quorum to be restored"),
+            Self::Answers => f.write_str("a member to return the member list"),
             Self::Successor { leader } => {
-                write!(f, "a healthy voter in step that can lead in place of {leader}")
+                write!(f, "a healthy, in-sync voter to take over leadership from {leader}")
             }
             Self::Leader => f.write_str("a leader to be elected"),
             Self::Judgement { at } => {
-                write!(f, "a majority to come back; members are judged at {}", at.strftime(TO_THE_SECOND))
+                write!(f, "quorum to be restored; recovery planning starts at {}", at.strftime(TO_THE_SECOND))
             }
             Self::Process { member, detail } => write!(f, "{member} to run: {detail}"),
-            Self::Search { member, detail } => write!(f, "{member} to learn who the others are: {detail}"),
-            Self::Formation { members } => write!(f, "{} to form the cluster", listing(members)),
+            Self::Search { member, detail } => write!(f, "{member} to discover its peers: {detail}"),
+            Self::Formation { members } => write!(f, "{} to complete bootstrap", listing(members)),
             Self::Discovery { detail } => write!(f, "the discovery service: {detail}"),
             Self::Retry { at, what } => {
-                write!(f, "a person: {what}; the members try again at {}", at.strftime(TO_THE_SECOND))
+                write!(f, "manual action: {what}; next retry at {}", at.strftime(TO_THE_SECOND))
             }
-            Self::DiskLeaving { member } => write!(f, "the disk of {member} to be gone"),
-            Self::Person { what } => write!(f, "a person: {what}"),
+            Self::DiskLeaving { member } => write!(f, "the volume of {member} to be deleted"),
+            Self::Person { what } => write!(f, "manual action: {what}"),
         }
     }
 }
@@ -366,18 +377,18 @@ impl fmt::Display for WaitingOn {
 impl fmt::Display for RecoveryStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Suspected => f.write_str("no majority serves"),
+            Self::Suspected => f.write_str("the cluster has no quorum"),
             Self::Unknown { members } => {
-                write!(f, "nobody knows whether {} will come back", members.join(", "))
+                write!(f, "the state of {} is unknown", members.join(", "))
             }
-            Self::Holding => f.write_str("those that are left hold still and say where their disks stand"),
-            Self::Planned => f.write_str("a person has to agree to the plan"),
-            Self::Manual => f.write_str("spec.recovery.policy leaves it to people"),
-            Self::Refused { detail } => write!(f, "there is no plan: {detail}"),
-            Self::Fencing => f.write_str("old members are kept from taking part any more"),
-            Self::Begun { .. } => f.write_str("the plan is carried out"),
+            Self::Holding => f.write_str("inspecting the surviving volumes"),
+            Self::Planned => f.write_str("the recovery plan needs your confirmation"),
+            Self::Manual => f.write_str("spec.recovery.policy is Manual"),
+            Self::Refused { detail } => write!(f, "cannot plan a recovery: {detail}"),
+            Self::Fencing => f.write_str("fencing the old members"),
+            Self::Begun { .. } => f.write_str("starting the recovery"),
             Self::Rebuilding { plan, source } => {
-                write!(f, "{source} begins the cluster anew, by plan {plan}")
+                write!(f, "rebuilding the cluster from {source} with plan {plan}")
             }
         }
     }
@@ -388,14 +399,15 @@ impl Halt {
     pub fn way_out(&self) -> Option<String> {
         match self {
             Self::NotBack { .. } => None,
-            Self::Older { cluster, .. } => Some(format!("set an image of Kvorum {cluster} or later")),
+            Self::Older { cluster, .. } => Some(format!("set spec.image to Kvorum {cluster} or later")),
             Self::Ahead { others, .. } => {
                 let next = others.minor + 1;
-                Some(format!("set an image of Kvorum {}.{next} first, or of {others} again", others.major))
+                Some(format!(
+                    "upgrade to Kvorum {}.{next} first, or revert spec.image to {others}",
+                    others.major
+                ))
             }
-            Self::TooOld { needs } => {
-                Some(format!("set the image that was there before, or another of Kvorum {needs} or later"))
-            }
+            Self::TooOld { needs } => Some(format!("set spec.image to Kvorum {needs} or later")),
         }
     }
 
@@ -415,24 +427,24 @@ impl Halt {
                 let fields = if fields.is_empty() { "spec".to_owned() } else { fields.join(", ") };
                 write!(
                     f,
-                    "halted: {member} has not served since {since}, and nobody serves with the new {fields}; no other \
-                     member is restarted for it. Correct it or take it back: {member} is then made again at once"
+                    "rolling update halted: {member} has been unhealthy since {since} with the new \
+                     {fields}; fix or revert the change to continue"
                 )
             }
             Self::Older { runs, cluster } => write!(
                 f,
-                "halted: {member} runs Kvorum {runs}, and the cluster as a whole has run {cluster}: no other member is \
-                 taken back to an older release"
+                "rollback halted: {member} runs Kvorum {runs}, but the cluster's feature level requires \
+                 {cluster} or later"
             ),
             Self::Ahead { runs, others } => write!(
                 f,
-                "halted: {member} runs Kvorum {runs}, and others run {others}: members are never more than one minor \
-                 release apart, and no other member is taken there"
+                "rolling update halted: {member} runs Kvorum {runs} and other members run {others}; \
+                 members may differ by at most one minor release"
             ),
             Self::TooOld { needs } => write!(
                 f,
-                "halted: the disk of {member} needs Kvorum {needs} or later, and {member} runs an older release: it is \
-                 refused, the data stay as they are, and no other member is taken back"
+                "rollback halted: the data of {member} requires Kvorum {needs} or later, but its image \
+                 is older; the data is unchanged"
             ),
         }
     }

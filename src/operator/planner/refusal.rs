@@ -71,23 +71,22 @@ impl Refusal {
         match self {
             Self::TokenUnknown => {
                 format!(
-                    "set the size of the token there to {members}, or create the cluster again with another token"
+                    "set the discovery token's size to {members}, or recreate the cluster with another \
+                     token"
                 )
             }
-            Self::SizeWrong => format!("create the cluster again with a token for {members} members"),
-            Self::TokenUsed | Self::DiskLost => {
-                "create the cluster again, with a token that nobody has used".to_owned()
-            }
-            Self::TooOld => "set the image that was there before, or a later one".to_owned(),
+            Self::SizeWrong => format!("recreate the cluster with a token for {members} members"),
+            Self::TokenUsed | Self::DiskLost => "recreate the cluster with an unused token".to_owned(),
+            Self::TooOld => "revert spec.image, or set it to a later release".to_owned(),
             Self::NotLetIn => {
-                "let the user that the members name read and write the token's keys there, or name another in \
-                 spec.pod.extraArgs"
+                "give the discovery user read and write access to the token's keys, or set another user \
+                 in spec.pod.extraArgs"
                     .to_owned()
             }
-            Self::Away => "see to it that the members reach the discovery service".to_owned(),
-            Self::RecordsIncomplete => format!("have the records list {members} members"),
+            Self::Away => "make the discovery service reachable from the members".to_owned(),
+            Self::RecordsIncomplete => format!("publish SRV records for {members} members"),
             Self::DuplicateName | Self::Other => {
-                "see what spec.pod.extraArgs and spec.pod.env set, and create the cluster again".to_owned()
+                "check spec.pod.extraArgs and spec.pod.env, then recreate the cluster".to_owned()
             }
         }
     }

@@ -17,7 +17,7 @@ use super::reason::{Reason, WaitingOn};
 use super::settings::Settings;
 
 /// What to do now, why, and what it waits for.
-#[must_use = "a plan that nobody performs and reports helps nobody"]
+#[must_use = "a plan has no effect until it is performed and reported"]
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     pub step: Step,
@@ -34,7 +34,7 @@ pub struct Plan {
 
 /// One step.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "a pass makes one of them")]
+#[expect(clippy::large_enum_variant, reason = "each reconcile creates only one")]
 pub enum Step {
     /// There is nothing to do, or what there is to do has to wait.
     Nothing,
@@ -162,40 +162,40 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nothing => f.write_str("nothing"),
-            Self::Apply { drifted, .. } => write!(f, "bring up to date: {}", drifted.join(", ")),
+            Self::Apply { drifted, .. } => write!(f, "update {}", drifted.join(", ")),
             Self::Form { launches, .. } => {
                 let names: Vec<_> = launches.iter().map(|launch| launch.member.to_string()).collect();
-                write!(f, "start {} together", names.join(", "))
+                write!(f, "start initial members {}", names.join(", "))
             }
             Self::ServeDiscovery { size, .. } => {
-                write!(f, "run a discovery service for {size} members")
+                write!(f, "start a discovery service for {size} members")
             }
-            Self::EndDiscovery => f.write_str("end the discovery service"),
+            Self::EndDiscovery => f.write_str("stop the discovery service"),
             Self::Grant { grants } => {
                 let names: Vec<_> = grants.iter().map(|grant| grant.member.to_string()).collect();
-                write!(f, "give the disks of {} leave to found the cluster", names.join(", "))
+                write!(f, "issue bootstrap grants to {}", names.join(", "))
             }
             Self::Start(launch) => write!(f, "start {}", launch.member),
             Self::Stop { member } => write!(f, "stop {member}"),
             Self::AddLearner { member, .. } => write!(f, "add {member} as learner"),
             Self::Promote { member, .. } => write!(f, "promote {member}"),
-            Self::MoveLeader { from, to, .. } => write!(f, "move leadership from {from} to {to}"),
-            Self::Remove { member, .. } => write!(f, "remove {member} from the members"),
+            Self::MoveLeader { from, to, .. } => write!(f, "transfer leadership from {from} to {to}"),
+            Self::Remove { member, .. } => write!(f, "remove member {member}"),
             Self::ReleaseDisk { member, policy: RetentionPolicy::Retain } => {
-                write!(f, "retire the disk of {member}")
+                write!(f, "retain the volume of {member}")
             }
             Self::ReleaseDisk { member, policy: RetentionPolicy::Delete } => {
-                write!(f, "delete the disk of {member}")
+                write!(f, "delete the volume of {member}")
             }
             Self::Hibernate { members } => {
                 let names: Vec<_> = members.iter().map(MemberName::to_string).collect();
-                write!(f, "stop {} and keep the disks", names.join(", "))
+                write!(f, "stop {} and keep the volumes", names.join(", "))
             }
             Self::Dismantle { policy: RetentionPolicy::Retain } => {
-                f.write_str("stop all members, keep their disks")
+                f.write_str("stop all members and keep their volumes")
             }
             Self::Dismantle { policy: RetentionPolicy::Delete } => {
-                f.write_str("stop all members, delete their disks")
+                f.write_str("stop all members and delete their volumes")
             }
         }
     }

@@ -73,7 +73,7 @@ impl Members {
         self.forget_all_but(&reachable);
         let asked = reachable.into_iter().map(|(name, url)| async move {
             let answer = timeout(ASKED_WITHIN, self.answer_of(&url)).await;
-            let hangs = |_| Answer::Silent { detail: "it takes calls and does not answer".to_owned() };
+            let hangs = |_| Answer::Silent { detail: "request timed out".to_owned() };
             (name, answer.unwrap_or_else(hangs))
         });
         join_all(asked).await.into_iter().collect()
@@ -119,7 +119,8 @@ impl Members {
     /// When one of them did not take it; it may be another disk by now.
     pub async fn grant(&self, grants: &[Grant], observed: &Observed) -> Result<(), PlatformError> {
         let given = grants.iter().map(|grant| async move {
-            let fail = |error| PlatformError::new(format!("give leave to {}", grant.member), error);
+            let fail =
+                |error| PlatformError::new(format!("issue a bootstrap grant to {}", grant.member), error);
             let url = observed.processes.get(&grant.member).and_then(|process| process.ask_at.as_deref());
             let client = self.client(url.ok_or(Error::NoEndpoint).map_err(fail)?).map_err(fail)?;
             client.give_leave(&grant.disk).await.map_err(fail)
@@ -150,7 +151,7 @@ impl Members {
         let asked = timeout(ASKED_WITHIN, asked).await;
         Some(match asked {
             Ok(told) => told.unwrap_or_else(|error| silent(error.to_string())),
-            Err(_) => silent("it takes calls and does not answer".to_owned()),
+            Err(_) => silent("request timed out".to_owned()),
         })
     }
 
@@ -159,7 +160,7 @@ impl Members {
         let bad = |reason: String| Error::BadEndpoint { endpoint: url.to_owned(), reason };
         let parsed = url::Url::parse(url).map_err(|error| bad(error.to_string()))?;
         let (Some(host), Some(port)) = (parsed.host_str(), parsed.port_or_known_default()) else {
-            return Err(bad("names no host".to_owned()));
+            return Err(bad("missing host".to_owned()));
         };
         let service = Client::connect([format!("{}://{host}:{port}", parsed.scheme())], ASK)?;
         let path = parsed.path().trim_end_matches('/');
@@ -168,7 +169,7 @@ impl Members {
         Ok(match (body["node"]["value"].as_str(), body["errorCode"].as_u64()) {
             (Some(size), _) => token_state(size),
             (None, Some(KEY_NOT_FOUND)) => TokenState::Unknown,
-            (None, _) => TokenState::Silent { detail: format!("{url} answers {}", answer.code) },
+            (None, _) => TokenState::Silent { detail: format!("{url} returned HTTP {}", answer.code) },
         })
     }
 
@@ -225,7 +226,7 @@ impl Members {
         match self.ask_one(url).await {
             // Without a cluster there is nothing to tell of one.
             Ok(told) if told.cluster == ClusterId(0) => {
-                let silent = || Answer::Silent { detail: "it has not come to a cluster yet".to_owned() };
+                let silent = || Answer::Silent { detail: "it has not joined a cluster yet".to_owned() };
                 self.standing(url).await.unwrap_or_else(silent)
             }
             Ok(told) => Answer::Told(told),

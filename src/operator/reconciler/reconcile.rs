@@ -151,7 +151,7 @@ impl<P: Platform> Reconciler<P> {
             let plan = plan(&validated, &observed, &drifted);
             (validated, plan)
         });
-        self.tenure.require("act on what was seen")?;
+        self.tenure.require("act on the observed state")?;
         Ok(Look { observed, found, decided })
     }
 
@@ -163,7 +163,7 @@ impl<P: Platform> Reconciler<P> {
             let unseen = unseen.get_or_insert(Unseen { since: now, told: false });
             (now.duration_since(unseen.since), unseen.told)
         };
-        if told || age < UNSEEN_FOR || self.tenure.require("tell of it").is_err() {
+        if told || age < UNSEEN_FOR || self.tenure.require("report a stale view").is_err() {
             return;
         }
         let why = chain(error);
@@ -172,7 +172,7 @@ impl<P: Platform> Reconciler<P> {
         match published {
             Ok(()) => *self.unseen.lock() = Some(Unseen { since: now - age, told: true }),
             // The API server may be away, and the next look fails, too.
-            Err(error) => tracing::debug!(error = chain(&error), "nobody can be told"),
+            Err(error) => tracing::debug!(error = chain(&error), "failed to publish stale-view status"),
         }
     }
 

@@ -46,10 +46,10 @@ pub(crate) fn of(roster: &Roster<'_>, seat: &Seat<'_>) -> Evidence {
         return Evidence::Running;
     }
     if seat.disk.is_none() && seat.listed.started() {
-        return Evidence::DiskLost { detail: "its disk is not there".to_owned() };
+        return Evidence::DiskLost { detail: "its volume is missing".to_owned() };
     }
     if seat.disk.is_some_and(Disk::is_leaving) && seat.process.is_none_or(|process| process.state.is_over()) {
-        return Evidence::DiskLost { detail: "its disk is being deleted".to_owned() };
+        return Evidence::DiskLost { detail: "its volume is being deleted".to_owned() };
     }
     match roster.observed.answers.get(&seat.name) {
         Some(Answer::Unfit { fault: DiskFault::Lost, detail, .. }) => {
@@ -60,11 +60,11 @@ pub(crate) fn of(roster: &Roster<'_>, seat: &Seat<'_>) -> Evidence {
         }
         // A founder that has yet to hear that the cluster is formed is no other disk.
         Some(Answer::Unborn(unborn)) if seat.listed.started() && !is_founder_on(seat, unborn) => {
-            return Evidence::DiskLost { detail: "its disk is empty".to_owned() };
+            return Evidence::DiskLost { detail: "its volume is empty".to_owned() };
         }
         // By its disk it knows who it is.
         Some(Answer::Told(told)) if told.member != seat.listed.id => {
-            let detail = format!("it runs as member {}, on a disk that is not its own", told.member);
+            let detail = format!("its volume contains the data of member {}", told.member);
             return Evidence::DiskLost { detail };
         }
         Some(

@@ -67,7 +67,7 @@ pub(super) fn mended(validated: &Validated, observed: &Observed) -> Option<Plan>
     observed.too_old().find_map(|(name, needs)| {
         let is_old = observed.processes.get(name)?.settings != validated.settings;
         let stays = observed.disks.get(name).is_some_and(|disk| !disk.is_leaving());
-        let detail = format!("its disk needs Kvorum {needs} or later");
+        let detail = format!("its data requires Kvorum {needs} or later");
         let reason = Reason::ProcessOutdated { member: name.clone(), detail };
         let stop = || act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name));
         (is_old && stays).then(stop)

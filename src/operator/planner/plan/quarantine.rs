@@ -51,9 +51,9 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let over = kept.len().saturating_sub(usize::try_from(retention.quarantine_max).unwrap_or_default());
     let first = kept.first()?;
     let why = match (first.until <= observed.now, over > 0) {
-        (true, _) => format!("as spec.storage.retention says, for {} h", retention.quarantine_hours),
+        (true, _) => format!("spec.storage.retention.quarantineHours is {}", retention.quarantine_hours),
         (false, true) => {
-            format!("and spec.storage.retention keeps no more than {} of its kind", retention.quarantine_max)
+            format!("spec.storage.retention.quarantineMax is {}", retention.quarantine_max)
         }
         (false, false) => return None,
     };

@@ -116,14 +116,14 @@ fn why_failed(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Op
     match evidence::of(roster, seat) {
         Evidence::DiskLost { detail } | Evidence::Corrupt { detail } => Some(Why::Fault(detail)),
         Evidence::NodeGone { node } => {
-            Some(Why::Fault(format!("{node} is gone, and its disk could be used nowhere else")))
+            Some(Why::Fault(format!("its volume is bound to node {node}, which is gone")))
         }
         // Somebody changes the membership by hand, and two hands at it are one too many for whoever may come back.
         _ if !roster.foreign.is_empty() => None,
         _ if is_asked(roster, seat) && is_of_no_use(roster, seat) => Some(Why::Asked),
         Evidence::Unreachable { since } => {
             let overdue = roster.observed.now >= fails_at(validated, since);
-            let why = || format!("the leader has had no contact with it since {}", seconds(since));
+            let why = || format!("unreachable from the leader since {}", seconds(since));
             overdue.then(|| Why::Fault(why()))
         }
         Evidence::Drained { node } => {

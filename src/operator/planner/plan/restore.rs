@@ -244,7 +244,7 @@ fn may_be_listed(roster: &Roster<'_>, name: &MemberName) -> bool {
 pub(super) fn health(validated: &Validated, roster: &Roster<'_>) -> Plan {
     if let Some(seat) = roster.seats.iter().find(|seat| seat.disk.is_none() && seat.listed.started()) {
         let what = format!(
-            "bring the disk of {} back, or annotate the resource with {REPLACE}={}",
+            "restore the volume of {}, or annotate the resource with {REPLACE}={}",
             seat.name, seat.name
         );
         let reason = Reason::DiskMissing { member: seat.name.clone() };

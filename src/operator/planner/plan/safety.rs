@@ -86,7 +86,8 @@ pub(super) fn against_losing_disks(
     let left = roster.voters() - roster.voting_seats().filter(goes).count();
     (left < quorum(roster.voters())).then(|| WaitingOn::Person {
         what: format!(
-            "annotate the resource with {REPLACE}={member}: its disk is being deleted, and is gone when it stops"
+            "annotate the resource with {REPLACE}={member}; its PVC is Terminating and will be deleted \
+             when it stops"
         ),
     })
 }
@@ -101,8 +102,8 @@ fn undecided(roster: &Roster<'_>) -> Option<WaitingOn> {
     let decided = observed.asked_to_move().is_some_and(decided);
     (observed.data_are_disputed() && !decided).then(|| WaitingOn::Person {
         what: format!(
-            "find out which members hold the right data (condition DataDiffers tells what each of them holds), and \
-             annotate the resource with {REPLACE}=MEMBER for one that does not"
+            "determine which members have the correct data (see condition DataDiffers), then annotate \
+             the resource with {REPLACE}=MEMBER for one that does not"
         ),
     })
 }

@@ -109,7 +109,7 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
     use ConditionReason::{NotFormed, QuorumHealthy, QuorumLost, StaleView};
     if let Some(roster) = roster {
         let (healthy, voters) = (roster.healthy_voters(), roster.voters());
-        return (ConditionStatus::True, QuorumHealthy, format!("{healthy} of {voters} voters serve"));
+        return (ConditionStatus::True, QuorumHealthy, format!("{healthy} of {voters} voters are healthy"));
     }
     if is_asleep(observed, outcome) {
         return (ConditionStatus::False, ConditionReason::Hibernated, Reason::Hibernated.to_string());
@@ -118,24 +118,24 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
         return (ConditionStatus::False, ConditionReason::Waking, plan.reason.to_string());
     }
     if observed.cluster_id().is_none() {
-        return (ConditionStatus::False, NotFormed, "the cluster has not formed".to_owned());
+        return (ConditionStatus::False, NotFormed, "the cluster is not bootstrapped yet".to_owned());
     }
     if outcome.plan().is_some_and(|plan| plan.operation == Some(OperationKind::Form)) {
-        return (ConditionStatus::False, NotFormed, "the first leader has yet to be elected".to_owned());
+        return (ConditionStatus::False, NotFormed, "waiting for the first leader election".to_owned());
     }
     let running = observed.processes.values().any(|process| process.state == ProcessState::Running);
     let answers = observed.answers.values().any(|answer| !matches!(answer, Answer::Silent { .. }));
     if running && !answers {
-        let message = "members run, and none of them answers the operator".to_owned();
+        let message = "members are running, but the operator cannot reach any of them".to_owned();
         return (ConditionStatus::Unknown, StaleView, message);
     }
-    (ConditionStatus::False, QuorumLost, "no member has heard from a majority".to_owned())
+    (ConditionStatus::False, QuorumLost, "no member can reach a quorum".to_owned())
 }
 
 fn progressing(outcome: Outcome<'_>) -> Verdict {
     let settled = |message: &str| (ConditionStatus::False, ConditionReason::Settled, message.to_owned());
     let Outcome::Planned { plan, failed, .. } = outcome else {
-        return settled("the spec cannot be carried out");
+        return settled("the spec is invalid");
     };
     if plan.reason == Reason::Paused {
         return (ConditionStatus::False, ConditionReason::Paused, plan.reason.to_string());
@@ -146,13 +146,13 @@ fn progressing(outcome: Outcome<'_>) -> Verdict {
     if plan.reason == Reason::Hibernated && plan.operation.is_none() {
         return (ConditionStatus::False, ConditionReason::Hibernated, plan.reason.to_string());
     }
-    let Some(kind) = plan.operation else { return settled("nothing is in progress") };
+    let Some(kind) = plan.operation else { return settled("no operation in progress") };
     let mut message = plan.reason.to_string();
     if let Some(waiting_on) = &plan.waiting_on {
-        message.push_str(&format!("; waits for {waiting_on}"));
+        message.push_str(&format!("; waiting for {waiting_on}"));
     }
     if let Some(failed) = failed {
-        message.push_str(&format!("; the last try failed: {failed}"));
+        message.push_str(&format!("; last attempt failed: {failed}"));
     }
     let reason = match (kind, &plan.waiting_on) {
         (_, Some(WaitingOn::Health { .. } | WaitingOn::Settled { .. } | WaitingOn::Successor { .. })) => {
@@ -187,7 +187,7 @@ fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdi
             return degraded(refusal.condition(), plan.reason.to_string());
         }
         Reason::Halted { why, .. } => {
-            let waits = plan.waiting_on.as_ref().map(|waits| format!("; waits for {waits}"));
+            let waits = plan.waiting_on.as_ref().map(|waits| format!("; waiting for {waits}"));
             let message = format!("{}{}", plan.reason, waits.unwrap_or_default());
             return degraded(why.condition(), message);
         }
@@ -214,7 +214,7 @@ fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdi
 fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
     let degraded = |reason, message: String| (ConditionStatus::True, reason, message);
     if let Some(seat) = roster.seats.iter().find(|seat| seat.disk.is_none() && seat.listed.started()) {
-        return degraded(ConditionReason::DiskMissing, format!("the disk of {} is not there", seat.name));
+        return degraded(ConditionReason::DiskMissing, format!("the volume of {} is missing", seat.name));
     }
     let doomed = |seat: &&Seat<'_>| {
         seat.disk.is_some_and(Disk::is_leaving)
@@ -223,8 +223,8 @@ fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
     };
     if let Some(Seat { name, .. }) = roster.seats.iter().find(doomed) {
         let message = format!(
-            "somebody has deleted the disk of {name}, which goes as soon as its process ends: {REPLACE}={name} has \
-             another member take its place before"
+            "PVC {name} is Terminating and will be deleted when its Pod stops; annotate the resource \
+             with {REPLACE}={name} to replace the member first"
         );
         return degraded(ConditionReason::DiskMissing, message);
     }
@@ -236,8 +236,8 @@ fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
     let on_purpose = matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
     if unhealthy.is_empty() || on_purpose {
         let is_full = roster.seats.iter().any(|seat| seat.told.is_some_and(|told| told.no_space));
-        let message = "the space quota is used up, and all members refuse writes: compact, or give a larger \
-                       --quota-backend-bytes, then disarm the alarm NOSPACE";
+        let message = "the space quota is exceeded and the cluster rejects writes: compact or raise \
+             --quota-backend-bytes, then disarm the NOSPACE alarm";
         return match is_full {
             true => degraded(ConditionReason::NoSpace, message.to_owned()),
             false => nothing_wrong(),
@@ -258,11 +258,11 @@ fn membership_drift(roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> Verdic
     }
     match roster {
         None => {
-            let message = "no member answers with the list of members".to_owned();
+            let message = "no member returned the member list".to_owned();
             (ConditionStatus::Unknown, ConditionReason::StaleView, message)
         }
         Some(roster) if roster.foreign.is_empty() => {
-            let message = "all members were made by the operator".to_owned();
+            let message = "all members are managed by the operator".to_owned();
             (ConditionStatus::False, ConditionReason::Settled, message)
         }
         Some(roster) => drifted(foreign(roster)),
@@ -301,7 +301,7 @@ fn recovery(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'
         (_, Some(_)) if last.is_some_and(|last| last.whole_at.is_none()) => {
             (ConditionStatus::True, ConditionReason::Regrowing, plan.reason.to_string())
         }
-        _ => (ConditionStatus::False, ConditionReason::Settled, "nothing has to be brought back".to_owned()),
+        _ => (ConditionStatus::False, ConditionReason::Settled, "no recovery in progress".to_owned()),
     }
 }
 
@@ -310,11 +310,7 @@ fn data_lost(outcome: Outcome<'_>) -> Verdict {
         Some(reason @ (Reason::DataLost { .. } | Reason::BeginEmpty { .. })) => {
             (ConditionStatus::True, ConditionReason::DataLost, reason.to_string())
         }
-        _ => (
-            ConditionStatus::False,
-            ConditionReason::Settled,
-            "no cluster has lost all of its disks".to_owned(),
-        ),
+        _ => (ConditionStatus::False, ConditionReason::Settled, "no data loss".to_owned()),
     }
 }
 
@@ -322,11 +318,16 @@ fn data_lost(outcome: Outcome<'_>) -> Verdict {
 fn even_size(observed: &Observed) -> Verdict {
     let size = observed.spec.replicas;
     if size % 2 == 1 {
-        return (ConditionStatus::False, ConditionReason::Settled, format!("{size} is an odd number"));
+        return (
+            ConditionStatus::False,
+            ConditionReason::Settled,
+            format!("the cluster size ({size}) is odd"),
+        );
     }
     let survives = (size - 1) / 2;
     let message = format!(
-        "spec.replicas is {size}: the loss of {survives} is survived, as with {} members; {} or {} serve better",
+        "spec.replicas is {size}: the failure tolerance is {survives}, the same as with {} members; use \
+         {} or {}",
         size - 1,
         size - 1,
         size + 1
@@ -335,7 +336,7 @@ fn even_size(observed: &Observed) -> Verdict {
 }
 
 fn nothing_wrong() -> Verdict {
-    (ConditionStatus::False, ConditionReason::Settled, "nothing needs attention".to_owned())
+    (ConditionStatus::False, ConditionReason::Settled, "no problems detected".to_owned())
 }
 
 /// Ready says in one word what matters most: what is broken before what is in progress.
@@ -374,13 +375,13 @@ fn ready(
         Some(PendingChange { field, wanted, members, .. })
             if complete && progressing.1 == ConditionReason::Settled =>
         {
-            let message = format!("{field} {wanted} has yet to come to {}", members.join(", "));
+            let message = format!("{field} {wanted} is not yet applied to {}", members.join(", "));
             (ConditionStatus::False, ConditionReason::Maintaining, message)
         }
         None if complete => (
             ConditionStatus::True,
             ConditionReason::AsSpecified,
-            format!("all {wanted} members serve as specified"),
+            format!("all {wanted} members are healthy and up to date"),
         ),
         _ => not_ready(progressing),
     }

@@ -29,6 +29,6 @@ pub(super) fn data_differs(observed: &Observed) -> Verdict {
         }
     }
     // The same before the first comparison and after each: a steady cluster writes no status.
-    let message = "no two members are known to hold different data".to_owned();
+    let message = "no data inconsistency detected".to_owned();
     (ConditionStatus::False, ConditionReason::Settled, message)
 }

@@ -174,7 +174,7 @@ fn disk(kept: &Kept<'_>) -> Quarantined {
     let cluster = id(kept.mark.cluster_id.map(|id| id.to_string()));
     Quarantined {
         name: kept.name.to_string(),
-        holds: format!("what member {member} of cluster {cluster} had written when it left"),
+        holds: format!("data of member {member} of cluster {cluster} at the time of its removal"),
         since: Time(kept.since),
         until: Time(kept.until),
     }
@@ -209,7 +209,7 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
     }
     for (object, why) in &observed.refused {
         changes
-            .entry((object.as_str(), "\"as the operator makes it\"".to_owned(), Some(why.clone())))
+            .entry((object.as_str(), "\"the operator's desired state\"".to_owned(), Some(why.clone())))
             .or_default();
     }
     if let Some((asked, why)) = mistaken_move(observed) {
@@ -231,7 +231,7 @@ fn mistaken_move(observed: &Observed) -> Option<(&str, String)> {
         return None;
     }
     let members: Vec<_> = observed.processes.keys().map(ToString::to_string).collect();
-    Some((asked, format!("no member has that name; there are {}", members.join(", "))))
+    Some((asked, format!("no such member; the members are {}", members.join(", "))))
 }
 
 /// As the schema bounds `status.quarantined`.

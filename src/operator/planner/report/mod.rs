@@ -129,7 +129,10 @@ fn worth_a_write(mut status: KvorumClusterStatus, before: &KvorumClusterStatus) 
 /// `why`. All else tells how it was then, and stands.
 pub fn unseen(before: &KvorumClusterStatus, now: Timestamp, age: Duration, why: &str) -> Report {
     let since = now.saturating_sub(age).unwrap_or(now);
-    let note = format!("since {} the operator cannot see the cluster: {why}", since.strftime(TO_THE_SECOND));
+    let note = format!(
+        "the operator has been unable to observe the cluster since {}: {why}",
+        since.strftime(TO_THE_SECOND)
+    );
     let conditions = conditions::unseen(before, now, &note);
     let event = Event { warning: true, reason: format!("{:?}", ConditionReason::StaleView), note };
     Report { status: KvorumClusterStatus { conditions, ..before.clone() }, event: Some(event) }
@@ -159,7 +162,7 @@ fn operation(observed: &Observed, outcome: Outcome<'_>) -> Option<Operation> {
         reason: bounded(plan.reason.to_string()),
         waiting_on: failed
             .map(|failed| failed.strip_prefix(&format!("{}: ", plan.step)).unwrap_or(failed))
-            .map(|failed| format!("another try, since the last one failed: {failed}"))
+            .map(|failed| format!("a retry after error: {failed}"))
             .or(waiting_on)
             .map(bounded),
         started_at: started_at.or(Some(Time(observed.now))),
@@ -241,7 +244,7 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
         // What a step leads to goes without saying.
         let led_to = plan.step.leads_to().map(|waits| waits.to_string());
         let waits = operation.waiting_on.as_ref().filter(|waits| Some(*waits) != led_to.as_ref());
-        let waits = waits.map(|waits| format!("; waits for {waits}")).unwrap_or_default();
+        let waits = waits.map(|waits| format!("; waiting for {waits}")).unwrap_or_default();
         let halted = matches!(plan.reason, Reason::Halted { .. });
         let (reason, note) = match &plan.step {
             Step::Nothing if halted => ("Halted".to_owned(), format!("{}{waits}", plan.reason)),

@@ -31,7 +31,7 @@ pub(super) fn clock_skew(observed: &Observed) -> Verdict {
     }
     let mut apart: Vec<_> = pairs(observed).filter(|pair| pair.certainly_apart() > bearable).collect();
     if apart.is_empty() {
-        let message = "no two clocks are known to differ by more than a second".to_owned();
+        let message = "no clock skew above 1 s detected".to_owned();
         return (ConditionStatus::False, ConditionReason::ClocksAgree, message);
     }
     apart.sort_by_key(|pair| (std::cmp::Reverse(pair.certainly_apart().as_secs()), pair.from, pair.to));
@@ -47,7 +47,7 @@ pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
     let timing = timing::wanted(observed);
     let Some(mismatch) = timing::mismatch(&timing, observed) else {
         let message =
-            "no round trip between members is known to be too long for heartbeat and election".to_owned();
+            "no peer latency too high for the heartbeat interval or election timeout detected".to_owned();
         return (ConditionStatus::False, ConditionReason::TimingFits, message);
     };
     let suited = timing::suited(mismatch.round_trip);
@@ -58,7 +58,8 @@ pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
     let (heartbeat, election) = (suited.heartbeat_interval_ms, suited.election_timeout_ms);
     let way_out = match timing.mode {
         TimingMode::Fixed => format!(
-            "spec.timing with heartbeatIntervalMs {heartbeat} and electionTimeoutMs {election} would suit, or mode Auto"
+            "in spec.timing, set heartbeatIntervalMs {heartbeat} and electionTimeoutMs {election}, or \
+             mode Auto"
         ),
         TimingMode::Auto => format!(
             "mode Auto sets {heartbeat} and {election} ms after ten minutes of measurements, once all members are \
@@ -66,8 +67,8 @@ pub(super) fn timing_mismatch(observed: &Observed) -> Verdict {
         ),
     };
     let message = format!(
-        "a round trip between two members takes up to {} ms, and the heartbeat interval is {} ms, the election timeout \
-         {} ms: {way_out}",
+        "peer round-trip latency is up to {} ms, too high for a heartbeat interval of {} ms and an \
+         election timeout of {} ms: {way_out}",
         round_up(mismatch.round_trip, 10),
         timing.heartbeat_interval_ms,
         timing.election_timeout_ms,
@@ -83,10 +84,14 @@ fn unmeasured(observed: &Observed) -> Option<Verdict> {
     }
     match observed.list().map(|list| list.members.len()) {
         None => {
-            let message = "no member tells of the others".to_owned();
+            let message = "no peer measurements are available".to_owned();
             Some((ConditionStatus::Unknown, ConditionReason::StaleView, message))
         }
-        Some(1) => Some((ConditionStatus::False, ConditionReason::Settled, "there is one member".to_owned())),
+        Some(1) => Some((
+            ConditionStatus::False,
+            ConditionReason::Settled,
+            "the cluster has a single member".to_owned(),
+        )),
         Some(_) => None,
     }
 }
@@ -112,7 +117,7 @@ fn ahead(observed: &Observed, pair: &Measured) -> String {
     // To one digit and a half: a drift of some seconds in an hour is no news.
     let step = (10u64.pow(seconds.ilog10()) / 2).max(1);
     let seconds = seconds / step * step;
-    format!("the clock of {} is {seconds} s ahead of that of {}", name(pair.to), name(pair.from))
+    format!("the clock of {} is {seconds} s ahead of {}", name(pair.to), name(pair.from))
 }
 
 fn round_up(time: Duration, step: u128) -> u128 {

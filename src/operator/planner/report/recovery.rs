@@ -99,7 +99,7 @@ fn published(told: &RecoveryStatus, plan: &recovery::Plan) -> RecoveryPlan {
     };
     let given_up = plan.diverging.iter().map(|tail| {
         let recovery::Diverging { name, from, last } = tail;
-        format!("entries {from} to {} of {name}, the last of term {}", last.index, last.term)
+        format!("entries {from} to {} of {name} (last term {})", last.index, last.term)
     });
     // By name; the plan has them by identity.
     let absent: BTreeSet<_> = plan.absent.iter().map(name_of).collect();

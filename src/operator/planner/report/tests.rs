@@ -207,7 +207,7 @@ fn a_change_under_way_names_what_is_not_everywhere() {
     assert_eq!(pending.members, ["db-0", "db-1", "db-2"]);
     let event = report.event.expect("a step is news");
     assert_eq!(event.reason, "Stop");
-    assert_eq!(event.note, "stop db-1: db-1 runs with another spec.snapshotCount");
+    assert_eq!(event.note, "stop db-1: rolling update: db-1 has an outdated spec.snapshotCount");
 }
 
 /// One that has moved is asked for as long as the annotation stays, and is no mistake.
@@ -220,7 +220,7 @@ fn whoever_asks_for_a_member_that_never_was_is_told() {
         holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
         let [told] = &report.status.pending_changes[..] else { panic!("nothing is said of {asked}") };
         assert_eq!((told.field.as_str(), &told.wanted), ("kvorum.dev/replace", &format!("{asked:?}")));
-        let why = "no member has that name; there are db-0, db-1, db-2";
+        let why = "no such member; the members are db-0, db-1, db-2";
         assert_eq!(told.because.as_deref(), Some(why));
     }
     observed.status.next_ordinal = 4;
@@ -238,10 +238,7 @@ fn a_failure_is_told_with_the_step() {
     let report =
         report(&observed, Outcome::Planned { validated: &validated, plan: &plan, failed, refused: false });
     let operation = report.status.operation.expect("something is in progress");
-    assert_eq!(
-        operation.waiting_on.as_deref(),
-        Some("another try, since the last one failed: etcdserver: unhealthy cluster")
-    );
+    assert_eq!(operation.waiting_on.as_deref(), Some("a retry after error: etcdserver: unhealthy cluster"));
 }
 
 /// What cannot be seen any more is not vouched for. What only the status remembers stays.
@@ -253,7 +250,8 @@ fn what_cannot_be_seen_leaves_every_condition_unknown() {
     let before = told_of(&observed).status;
     let now = jiff::Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_secs(40);
     let report = unseen(&before, now, Duration::from_secs(30), "list Pods: forbidden");
-    let message = "since 1970-01-01T00:00:10Z the operator cannot see the cluster: list Pods: forbidden";
+    let message = "the operator has been unable to observe the cluster since 1970-01-01T00:00:10Z: list Pods: \
+         forbidden";
     for held in &report.status.conditions {
         let told = (held.status, held.reason, held.message.as_str());
         match held.kind {
@@ -279,6 +277,6 @@ fn an_even_size_is_told_and_keeps_nobody_from_being_ready() {
     let held = report.status.conditions.iter().find(|held| held.kind == ConditionType::EvenSize);
     assert_eq!(
         held.map(|held| held.message.as_str()),
-        Some("spec.replicas is 4: the loss of 1 is survived, as with 3 members; 3 or 5 serve better")
+        Some("spec.replicas is 4: the failure tolerance is 1, the same as with 3 members; use 3 or 5")
     );
 }

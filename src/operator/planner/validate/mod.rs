@@ -75,13 +75,13 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
 /// Everything that is wrong with it.
 pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumCluster, Invalid> {
     let value: Value = serde_yaml::from_str(text)
-        .map_err(|error| Invalid(vec![format!("the document is not YAML: {error}")]))?;
+        .map_err(|error| Invalid(vec![format!("the manifest is not valid YAML: {error}")]))?;
     let wrong = schema::check_document(&value);
     if !wrong.is_empty() {
         return Err(Invalid(wrong));
     }
     let cluster: KvorumCluster = serde_json::from_value(value)
-        .map_err(|error| Invalid(vec![format!("the document is not a KvorumCluster: {error}")]))?;
+        .map_err(|error| Invalid(vec![format!("the manifest is not a KvorumCluster: {error}")]))?;
     let mut wrong = rules::name(cluster.metadata.name.as_deref().unwrap_or_default());
     wrong.extend(rules::spec(&cluster.spec));
     wrong.extend(old.map(|old| rules::change(&cluster.spec, old)).unwrap_or_default());

@@ -48,7 +48,7 @@ pub(super) fn check_document(document: &Value) -> Vec<String> {
         }
     }
     if document.get("spec").is_none() {
-        wrong.push("spec is missing: must say what the cluster should be, such as replicas: 3".to_owned());
+        wrong.push("spec is missing: must describe the cluster, such as replicas: 3".to_owned());
     }
     wrong
 }
@@ -124,8 +124,8 @@ fn property<'a>(schema: &'a JSONSchemaProps, field: &str) -> Option<&'a JSONSche
 fn known(schema: &JSONSchemaProps) -> String {
     let fields: Vec<_> = schema.properties.iter().flatten().map(|(field, _)| field.as_str()).collect();
     match fields.is_empty() {
-        true => "nothing may stand there".to_owned(),
-        false => format!("the fields there are {}", fields.join(", ")),
+        true => "this object has no fields".to_owned(),
+        false => format!("valid fields are {}", fields.join(", ")),
     }
 }
 
@@ -146,13 +146,13 @@ fn of_type(schema: &JSONSchemaProps, value: &Value) -> bool {
 
 fn type_words(schema: &JSONSchemaProps) -> &'static str {
     match schema.type_.as_deref() {
-        Some("integer") => "a whole number",
+        Some("integer") => "an integer",
         Some("number") => "a number",
         Some("string") => "a string",
         Some("boolean") => "true or false",
         Some("array") => "a list",
-        Some("object") => "a map of fields",
-        Some(_) | None => "a string or a whole number",
+        Some("object") => "an object",
+        Some(_) | None => "a string or an integer",
     }
 }
 

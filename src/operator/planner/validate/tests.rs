@@ -25,8 +25,8 @@ fn wrong_documents_are_told_field_value_and_what_would_be_right() {
     let story = [
         (json!({ "replicas": 0 }), "spec.replicas is 0: must be 1 or more"),
         (json!({ "replicas": 10 }), "spec.replicas is 10: must be 9 or less"),
-        (json!({ "replicas": "three" }), "spec.replicas is \"three\": must be a whole number"),
-        (json!({ "replicas": 2.5 }), "spec.replicas is 2.5: must be a whole number"),
+        (json!({ "replicas": "three" }), "spec.replicas is \"three\": must be an integer"),
+        (json!({ "replicas": 2.5 }), "spec.replicas is 2.5: must be an integer"),
         (json!({ "paused": "yes" }), "spec.paused is \"yes\": must be true or false"),
         (
             json!({ "timing": { "electionTimeoutMs": 60000 } }),
@@ -70,15 +70,14 @@ fn unknown_fields_are_refused_at_every_depth() {
     let said = said_of(&with(json!({ "replica": 3 })));
     assert_eq!(said.len(), 1);
     assert!(
-        said[0].starts_with("spec.replica is unknown: the fields there are autoCompaction, bootstrap,"),
+        said[0].starts_with("spec.replica is unknown: valid fields are autoCompaction, bootstrap,"),
         "{said:?}"
     );
     let said = said_of(&with(json!({ "timing": { "electionMs": 1000 } })));
     assert_eq!(
         said,
-        [
-            "spec.timing.electionMs is unknown: the fields there are electionTimeoutMs, heartbeatIntervalMs, mode"
-        ]
+        ["spec.timing.electionMs is unknown: valid fields are electionTimeoutMs, \
+             heartbeatIntervalMs, mode"]
     );
     let mut stray = with(json!({}));
     stray["replicas"] = json!(3);
@@ -170,7 +169,8 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
             None,
             bootstrap(json!({})),
             Some(
-                "spec.bootstrap names no way to form the cluster: must hold exactly one of static, discovery and srv, such as static: {}",
+                "spec.bootstrap names no way to complete bootstrap: must hold exactly one of static, \
+                 discovery and srv, such as static: {}",
             ),
         ),
         (

@@ -59,18 +59,19 @@ pub fn mark_of(annotations: &BTreeMap<String, String>) -> Result<Option<DiskMark
     let Some(owner) = annotations.get(OWNER) else { return Ok(None) };
     Ok(Some(DiskMark {
         owner: owner.clone(),
-        cluster_id: read(annotations, CLUSTER_ID, "an identity in hex", |text| text.parse().ok())?,
-        member_id: read(annotations, MEMBER_ID, "an identity in hex", |text| text.parse().ok())?,
-        voters: read(annotations, VOTERS, "ordinals with commas between them", ordinals)?.unwrap_or_default(),
+        cluster_id: read(annotations, CLUSTER_ID, "a hexadecimal ID", |text| text.parse().ok())?,
+        member_id: read(annotations, MEMBER_ID, "a hexadecimal ID", |text| text.parse().ok())?,
+        voters: read(annotations, VOTERS, "a comma-separated list of ordinals", ordinals)?
+            .unwrap_or_default(),
         next_ordinal: read(annotations, NEXT_ORDINAL, "an ordinal", |text| text.parse().ok())?
             .unwrap_or_default(),
         attempt: read(annotations, ATTEMPT, "a number of attempts", |text| text.parse().ok())?
             .unwrap_or_default(),
         leave: annotations.get(LEAVE).cloned(),
-        epoch: read(annotations, EPOCH, "an epoch, as in 1-7f3c09", |text| text.parse().ok())?
+        epoch: read(annotations, EPOCH, "an epoch such as 1-7f3c09", |text| text.parse().ok())?
             .unwrap_or_default(),
         token: annotations.get(TOKEN).cloned(),
-        quarantined: read(annotations, QUARANTINED, "a time, or absent", |text| text.parse().ok())?,
+        quarantined: read(annotations, QUARANTINED, "a timestamp, or absent", |text| text.parse().ok())?,
         retired: read(annotations, RETIRED, "true, or absent", only_true)?.unwrap_or_default(),
     }))
 }

@@ -127,8 +127,8 @@ fn a_mark_survives_its_annotations() {
 #[test]
 fn a_mark_that_somebody_spoiled_is_an_error() {
     let cases = [
-        ("kvorum.dev/cluster-id", "none", "must be an identity in hex"),
-        ("kvorum.dev/voters", "0,1,two", "must be ordinals with commas between them"),
+        ("kvorum.dev/cluster-id", "none", "must be a hexadecimal ID"),
+        ("kvorum.dev/voters", "0,1,two", "must be a comma-separated list of ordinals"),
         ("kvorum.dev/retired", "maybe", "must be true, or absent"),
     ];
     for (annotation, value, text) in cases {

@@ -21,7 +21,7 @@ pub(in crate::plan) fn adoptable(observed: &Observed) -> Option<Vec<(&MemberName
 /// Why the disks that are there hinder a new cluster.
 pub(super) fn foreign_disks(observed: &Observed) -> Option<String> {
     if let Some((name, _)) = observed.disks.iter().find(|(_, disk)| disk.mark.is_none()) {
-        return Some(format!("a disk named {name} is there that the operator did not make"));
+        return Some(format!("volume {name} already exists and was not created by the operator"));
     }
     if earlier(observed).is_empty() || adoptable(observed).is_some() {
         return None;
@@ -29,7 +29,7 @@ pub(super) fn foreign_disks(observed: &Observed) -> Option<String> {
     let marks = earlier(observed);
     if let Some((name, _)) = marks.iter().find(|(_, mark)| mark.cluster_id.is_none()) {
         return Some(format!(
-            "the disk of {name} is of an earlier cluster of this name, and nothing tells whether it holds data"
+            "the volume of {name} belongs to a previous cluster with this name and may contain data"
         ));
     }
     let missing: BTreeSet<_> = marks
@@ -39,11 +39,11 @@ pub(super) fn foreign_disks(observed: &Observed) -> Option<String> {
         .map(|ordinal| observed.member(*ordinal).to_string())
         .collect();
     if missing.is_empty() {
-        return Some("disks of more than one earlier cluster of this name are there".to_owned());
+        return Some("found volumes of more than one previous cluster with this name".to_owned());
     }
     let missing: Vec<_> = missing.into_iter().collect();
     Some(format!(
-        "disks of an earlier cluster of this name are there, but not those of {}",
+        "found volumes of a previous cluster with this name, but those of {} are missing",
         missing.join(", ")
     ))
 }

@@ -41,7 +41,7 @@ const COMES_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
 pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> Option<Plan> {
     if let Some(detail) = split_identity(observed) {
-        let what = "find out which cluster is the right one, and stop the members of the other".to_owned();
+        let what = "decide which cluster to keep, and stop the members of the other".to_owned();
         let person = Some(WaitingOn::Person { what });
         return Some(wait(Reason::SplitIdentity { detail }, person, None, None));
     }
@@ -49,7 +49,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String
         return None;
     }
     if let Some(detail) = foreign_disks(observed) {
-        let what = "delete those disks, or bring back the missing ones".to_owned();
+        let what = "delete those volumes, or restore the missing ones".to_owned();
         let person = Some(WaitingOn::Person { what });
         return Some(wait(Reason::ForeignDisks { detail }, person, None, None));
     }
@@ -105,7 +105,7 @@ fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan 
 fn founding_hindered(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
     let lost = leave::lost(observed, &beginning.names);
     if lost.len() >= safety::quorum(beginning.names.len()) {
-        let what = "delete the KvorumCluster and its disks and create it again, if nothing is lost by that";
+        let what = "if the data is not needed, delete the KvorumCluster and its volumes, then recreate it";
         let person = Some(WaitingOn::Person { what: what.to_owned() });
         return Some(wait(
             Reason::FoundingDiskLost { members: lost },

@@ -25,7 +25,7 @@ pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, St
         }
         Answer::Unfit { detail, .. } => Some((Refusal::DiskLost, detail.clone())),
         Answer::TooOld { needs } => {
-            Some((Refusal::TooOld, format!("its disk needs Kvorum {needs} or later")))
+            Some((Refusal::TooOld, format!("its data requires Kvorum {needs} or later")))
         }
         Answer::Unborn(_) | Answer::Told(_) | Answer::Held { .. } | Answer::Silent { .. } => None,
     }
@@ -45,8 +45,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, beginning: &Begin
     };
     let name = beginning.names.iter().find(refused)?;
     let (refusal, why) = why(observed, name)?;
-    let reason =
-        Reason::FoundingRefused { refusal, detail: format!("{name} cannot come to a cluster: {why}") };
+    let reason = Reason::FoundingRefused { refusal, detail: format!("{name} cannot bootstrap: {why}") };
     let what = refusal.way_out(beginning.names.len());
     if !refusal.may_pass() {
         let person = WaitingOn::Person { what };
@@ -89,14 +88,12 @@ pub(super) fn by_the_registry(observed: &Observed, beginning: &Beginning) -> Opt
             Refusal::SizeWrong,
             format!("discovery token {place} is for {held} members, spec.replicas is {size}"),
         ),
-        TokenState::Bad { text } => (
-            Refusal::SizeWrong,
-            format!("the size of discovery token {place} is {text:?}, {size} would be right"),
-        ),
-        TokenState::Unknown => (
-            Refusal::TokenUnknown,
-            format!("discovery token {place} is unknown there: no size is set for it"),
-        ),
+        TokenState::Bad { text } => {
+            (Refusal::SizeWrong, format!("the size of discovery token {place} is {text:?}, expected {size}"))
+        }
+        TokenState::Unknown => {
+            (Refusal::TokenUnknown, format!("discovery token {place} was not found: its size is not set"))
+        }
     };
     let person = WaitingOn::Person { what: refusal.way_out(size) };
     let reason = Reason::FoundingRefused { refusal, detail };

@@ -136,7 +136,7 @@ pub(super) fn service(validated: &Validated, observed: &Observed, beginning: &Be
         return Some(act(step, reason, operation, None));
     };
     if service.state.is_stopping() {
-        return Some(waits("to stop"));
+        return Some(waits("stopping"));
     }
     if service.is_over() || is_obsolete(service, &validated.settings.of_discovery(token, size)) {
         return Some(act(Step::EndDiscovery, reason, operation, None));
@@ -151,9 +151,9 @@ pub(super) fn service(validated: &Validated, observed: &Observed, beginning: &Be
         Some(TokenState::Size(held)) if *held == size => None,
         Some(TokenState::Size(held)) => Some(waits(&format!("its token is for {held} members"))),
         Some(TokenState::Silent { detail }) => Some(waits(detail)),
-        Some(TokenState::Bad { text }) => Some(waits(&format!("its token holds {text}"))),
-        Some(TokenState::Unknown) => Some(waits("its token is not there yet")),
-        None => Some(waits("to start")),
+        Some(TokenState::Bad { text }) => Some(waits(&format!("its token has the invalid size {text}"))),
+        Some(TokenState::Unknown) => Some(waits("its token does not exist yet")),
+        None => Some(waits("starting")),
     }
 }
 

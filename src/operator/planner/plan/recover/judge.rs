@@ -190,7 +190,7 @@ impl<'a> Members<'a> {
         let refused =
             self.all.iter().filter_map(|member| match observed.answers.get(member.name.as_ref()?)? {
                 Answer::Held { refused: Some(why), .. } => {
-                    Some(format!("{} did not begin anew: {why}", member.called))
+                    Some(format!("{} refused to rebuild the cluster: {why}", member.called))
                 }
                 _ => None,
             });

@@ -99,7 +99,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
             waits(&members, RecoveryStage::Holding, WaitingOn::Quorum, None)
         }
         Err(refusal) => {
-            let what = "mend what is said there, or recover by hand with kvorumctl recover".to_owned();
+            let what = "fix the reported problem, or recover manually with kvorumctl recover".to_owned();
             let stage = RecoveryStage::Refused { detail: refusal.to_string() };
             waits(&members, stage, WaitingOn::Person { what }, None)
         }
@@ -159,7 +159,7 @@ fn revive(validated: &Validated, observed: &Observed, members: &Members<'_>) -> 
         return plan;
     }
     let what = format!(
-        "bring {} back, or name in spec.recovery.treatAsLost who does not come back",
+        "bring {} back, or list permanently lost members in spec.recovery.treatAsLost",
         unknown.join(", ")
     );
     waits(members, RecoveryStage::Unknown { members: unknown }, WaitingOn::Person { what }, None)
@@ -211,7 +211,7 @@ fn hold(validated: &Validated, observed: &Observed, members: &Members<'_>, from:
 fn decide(validated: &Validated, observed: &Observed, members: &Members<'_>, plan: recovery::Plan) -> Plan {
     let policy = validated.spec.recovery.policy;
     if policy == RecoveryPolicy::Manual {
-        let what = "recover by hand with kvorumctl recover, or set spec.recovery.policy".to_owned();
+        let what = "recover manually with kvorumctl recover, or change spec.recovery.policy".to_owned();
         return waits(members, RecoveryStage::Manual, WaitingOn::Person { what }, Some(plan));
     }
     let confirmed = observed.confirmed.plan.as_deref() == Some(plan.id.as_str());
@@ -237,7 +237,7 @@ fn in_budget(validated: &Validated, observed: &Observed) -> bool {
 fn fence(observed: &Observed, members: &Members<'_>, plan: recovery::Plan, automatic: bool) -> Plan {
     let source = MemberName::parse(&observed.cluster.name, &plan.source.name);
     let Some(source) = source else {
-        let what = "name a source that the operator made".to_owned();
+        let what = "set spec.recovery.source to a member that the operator manages".to_owned();
         return waits(members, RecoveryStage::Planned, WaitingOn::Person { what }, Some(plan));
     };
     if goes_when_stopped(observed, &source) {
@@ -257,7 +257,7 @@ fn fence(observed: &Observed, members: &Members<'_>, plan: recovery::Plan, autom
     if loose.len() >= quorum(members.voters().count()) {
         let names: Vec<_> = loose.iter().map(|voter| voter.called.clone()).collect();
         let what =
-            format!("see to it that {} cannot run any more, and delete what is left there", names.join(", "));
+            format!("make sure that {} cannot run again, and delete any remaining Pods", names.join(", "));
         return waits(members, RecoveryStage::Fencing, WaitingOn::Person { what }, Some(plan));
     }
     let reason = majority_lost(members, RecoveryStage::Begun { automatic }, Some(plan));
@@ -271,8 +271,8 @@ fn goes_when_stopped(observed: &Observed, member: &MemberName) -> bool {
 
 fn to_save(member: &MemberName) -> WaitingOn {
     let what = format!(
-        "save what {member} holds, or name another in spec.recovery.source: its disk is being deleted, and is gone when \
-         it stops"
+        "back up the data of {member}, or set spec.recovery.source to another member; its PVC is \
+         Terminating and will be deleted when it stops"
     );
     WaitingOn::Person { what }
 }
@@ -308,7 +308,9 @@ fn rebuild(validated: &Validated, observed: &Observed, begun: &RecoveryPlan, sou
     let by_plan = observed.disks.get(source).is_some_and(|disk| is_for(disk, begun));
     if let Some(node) = observed.disks.get(source).and_then(|disk| observed.gone_with(disk)).filter(|_| !runs)
     {
-        let what = format!("bring {node} back; or delete the disk of {source}, if it is gone for good");
+        let what = format!(
+            "bring node {node} back, or delete the volume of {source} if the node is permanently lost"
+        );
         return wait(reason, Some(WaitingOn::Person { what }), Some(kind), Some(source));
     }
     match observed.processes.get(source) {
@@ -344,7 +346,8 @@ fn rebuild(validated: &Validated, observed: &Observed, begun: &RecoveryPlan, sou
         _ => match launch(validated, observed, begun, source) {
             Some(launch) => act(Step::Start(launch), reason, kind, Some(source)),
             None => {
-                let what = format!("remove status.recovery.plan, whose token {} cannot be read", begun.token);
+                let what =
+                    format!("remove status.recovery.plan, because its token {} is invalid", begun.token);
                 wait(reason, Some(WaitingOn::Person { what }), Some(kind), Some(source))
             }
         },
@@ -390,8 +393,8 @@ fn all_lost(observed: &Observed, members: &Members<'_>) -> Plan {
     };
     if !is_given_up(observed) {
         let what = format!(
-            "bring a disk back; or give the data up for an empty cluster, by annotating the resource with \
-             {CONFIRM_EMPTY}={cluster}"
+            "restore a volume, or discard all data and start an empty cluster by annotating the \
+             resource with {CONFIRM_EMPTY}={cluster}"
         );
         return wait(data_lost(), Some(WaitingOn::Person { what }), Some(OperationKind::Recover), None);
     }

@@ -61,7 +61,7 @@ fn disks_of_an_earlier_life_are_kept_in_use_until_the_cluster_is_whole_again() {
     world.nodes.clear();
     let story = world.settle();
     let whole = story.iter().rposition(|line| line.starts_with("promote"));
-    let given_up = story.iter().position(|line| line.starts_with("retire"));
+    let given_up = story.iter().position(|line| line.starts_with("retain"));
     assert!(whole.is_some() && whole < given_up, "{story:#?}");
     world.assert_at_rest();
 }
@@ -143,7 +143,10 @@ fn a_source_that_refuses_its_token_is_judged_anew_and_people_are_told_why() {
     settle(&mut world);
     let plan = plan_of(&world);
     assert!(plan.begun.is_none() && plan.id != first, "{plan:?}");
-    let told = plan.why.iter().any(|why| why == "db-1 did not begin anew: the token is for another disk");
+    let told = plan
+        .why
+        .iter()
+        .any(|why| why == "db-1 refused to rebuild the cluster: the token is for another disk");
     assert!(told, "{:?}", plan.why);
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingConfirmation);
     confirm(&mut world);
@@ -168,7 +171,8 @@ fn a_source_whose_node_is_gone_is_waited_for_and_people_are_told() {
     let story = settle(&mut world);
     told(
         &story[story.len() - 1..],
-        "waits for a person: bring node-of-db-1 back; or delete the disk of db-1, if it is gone for good",
+        "waits for manual action: bring node node-of-db-1 back, or delete the volume of db-1 if the \
+         node is permanently lost",
     );
     world.nodes.clear();
     settle(&mut world);

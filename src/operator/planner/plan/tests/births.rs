@@ -79,7 +79,7 @@ fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
     let mut world = World::new(1);
     until_they_run(&mut world);
     let granted = world.pass(1.0, true);
-    assert_eq!(granted.step.to_string(), "give the disks of db-0 leave to found the cluster");
+    assert_eq!(granted.step.to_string(), "issue bootstrap grants to db-0");
     // It may have formed and taken writes; the operator has not looked.
     let only = world.name(0);
     world.advance(&only);
@@ -89,7 +89,8 @@ fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
     assert_eq!(
         story.last().map(String::as_str),
         Some(
-            "waits for a person: delete the KvorumCluster and its disks and create it again, if nothing is lost by that"
+            "waits for manual action: if the data is not needed, delete the KvorumCluster and its \
+             volumes, then recreate it"
         )
     );
     refused(&world, ConditionReason::FoundingDiskLost, "db-0");
@@ -97,7 +98,7 @@ fn one_disk_that_is_wiped_before_anybody_saw_its_cluster_founds_nothing() {
     world.lose_disk(&only);
     world.settle();
     assert!(world.disks.is_empty());
-    refused(&world, ConditionReason::FoundingDiskLost, "an empty disk founds nothing by itself");
+    refused(&world, ConditionReason::FoundingDiskLost, "refusing to bootstrap an empty cluster");
 }
 
 #[test]
@@ -107,10 +108,14 @@ fn the_only_disk_of_a_formed_cluster_is_wiped_and_the_resource_says_so() {
     world.wipe(&only);
     world.leader = None;
     let story = without_marks(world.settle());
-    assert!(story.iter().all(|line| !line.contains("leave")), "{story:?}");
+    assert!(story.iter().all(|line| !line.contains("grant")), "{story:?}");
     let degraded = world.status.conditions.iter().find(|held| held.reason == ConditionReason::DataLost);
     let degraded = degraded.expect("it says that the data are lost");
-    assert!(degraded.message.contains("of its 1 voters the disks of db-0 are empty"), "{}", degraded.message);
+    assert!(
+        degraded.message.contains("the volumes of db-0 are missing, empty or corrupt (cluster size 1)"),
+        "{}",
+        degraded.message
+    );
 }
 
 #[test]
@@ -145,8 +150,8 @@ fn a_founder_whose_node_goes_begins_on_another() {
         let story = world.settle();
         assert_eq!(
             story[0],
-            "delete the disk of db-0: node-of-db-0 is gone, and with it the disk of db-0, on which no cluster was \
-             formed: it is made again elsewhere"
+            "delete the volume of db-0: node node-of-db-0 was lost with the volume of db-0 before \
+             bootstrap completed; recreating the volume on another node"
         );
         world.assert_at_rest();
     }
@@ -193,14 +198,14 @@ fn the_operator_runs_a_discovery_service_until_the_cluster_is_formed() {
     told(
         &world.settle(),
         "
-        run a discovery service for 3 members: the cluster has not formed: its 3 first members start together
-        start db-0, db-1, db-2 together: the cluster has not formed: its 3 first members start together
+        start a discovery service for 3 members: bootstrapping a cluster of 3 members
+        start initial members db-0, db-1, db-2: bootstrapping a cluster of 3 members
         waits for db-0, db-1, db-2 to start
-        give the disks of db-0, db-1, db-2 leave to found the cluster: the cluster has not formed: its 3 first members start together
-        waits for db-0, db-1, db-2 to form the cluster
-        end the discovery service: the cluster is formed, and nobody needs the discovery service any more
-        bring up to date: the mark of db-0, the mark of db-1, the mark of db-2: objects around the members are not what they should be
-        rests: the cluster is as the spec says
+        issue bootstrap grants to db-0, db-1, db-2: bootstrapping a cluster of 3 members
+        waits for db-0, db-1, db-2 to complete bootstrap
+        stop the discovery service: bootstrap is complete
+        update the mark of db-0, the mark of db-1, the mark of db-2: owned resources are out of date
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -238,10 +243,9 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
     }
     world.wipe(&names[0]);
     let story = world.settle();
-    let again =
-        "db-0 has lost its disk before the cluster was formed: all begin again with a new token (attempt 2)";
+    let again = "db-0 lost its volume during bootstrap; restarting with a new discovery token (attempt 2)";
     assert!(story.contains(&format!("stop db-0: {again}")), "{story:#?}");
-    assert!(story.contains(&format!("end the discovery service: {again}")), "{story:#?}");
+    assert!(story.contains(&format!("stop the discovery service: {again}")), "{story:#?}");
     world.assert_at_rest();
     assert!(world.registered.contains_key("http://db-discovery.prod.svc:8087/uid-1-2"));
 }
@@ -295,7 +299,7 @@ fn a_discovery_service_that_does_not_come_to_run_is_made_again_from_a_corrected_
 
         (world.spec.image, world.spec.pod.node_selector) = (None, Default::default());
         let story = world.settle();
-        assert!(story[0].starts_with("end the discovery service"), "{story:#?}");
+        assert!(story[0].starts_with("stop the discovery service"), "{story:#?}");
         world.assert_at_rest();
     }
 }
@@ -311,12 +315,12 @@ fn a_discovery_service_that_runs_is_left_alone_until_it_is_for_another_number_of
     let _served = world.pass(1.0, true);
     world.spec.pod.node_selector = [node("fast")].into();
     let before = world.clone().settle();
-    assert!(before[0].starts_with("start db-0, db-1, db-2 together"), "{before:#?}");
+    assert!(before[0].starts_with("start initial members db-0, db-1, db-2"), "{before:#?}");
     // No disk is there that would say for how many the cluster is to begin.
     world.spec.replicas = 5;
     let story = world.settle();
-    assert!(story[0].starts_with("end the discovery service"), "{story:#?}");
-    assert!(story[1].starts_with("run a discovery service for 5 members"), "{story:#?}");
+    assert!(story[0].starts_with("stop the discovery service"), "{story:#?}");
+    assert!(story[1].starts_with("start a discovery service for 5 members"), "{story:#?}");
     world.assert_at_rest();
 }
 
@@ -329,7 +333,7 @@ fn a_token_of_others_is_looked_at_before_it_is_used() {
     refused(&world, ConditionReason::DiscoveryTokenUnknown, url);
     world.token = Some(TokenState::Bad { text: "three".to_owned() });
     world.settle();
-    refused(&world, ConditionReason::DiscoverySizeWrong, "is \"three\", 3 would be right");
+    refused(&world, ConditionReason::DiscoverySizeWrong, "is \"three\", expected 3");
     world.token = Some(TokenState::Size(5));
     world.settle();
     refused(&world, ConditionReason::DiscoverySizeWrong, "is for 5 members, spec.replicas is 3");
@@ -351,7 +355,7 @@ fn what_a_founder_still_looks_for_after_a_minute_is_told() {
     let late = world.pass(1.0, true);
     let [soon, late] = [soon, late].map(|plan| plan.waiting_on.expect("it waits").to_string());
     assert_eq!(soon, "db-0, db-1, db-2 to start");
-    assert_eq!(late, "db-0 to learn who the others are: it has yet to register");
+    assert_eq!(late, "db-0 to discover its peers: it has yet to register");
 }
 
 /// It was there when they registered, and nobody needs it any more.
@@ -381,8 +385,8 @@ fn what_members_say_of_a_failure_becomes_one_reason() {
         let name = world.name(1);
         world.refused.insert(name, said.clone());
         let story = world.settle();
-        assert!(story.iter().all(|line| !line.contains("leave")), "{words}: {story:?}");
-        refused(&world, reason, &format!("db-1 cannot come to a cluster: {said}"));
+        assert!(story.iter().all(|line| !line.contains("grant")), "{words}: {story:?}");
+        refused(&world, reason, &format!("db-1 cannot bootstrap: {said}"));
         assert!(world.list.is_empty(), "{words}: a cluster was formed");
     }
 }
@@ -392,13 +396,13 @@ fn what_may_pass_is_tried_again_by_and_by() {
     let records = (
         json!({ "srv": { "own": {} } }),
         "SRV records of db-members.prod.svc list 2 members (a,b), 3 would be right, and that did not change",
-        "have the records list 3 members",
+        "publish SRV records for 3 members",
         ConditionReason::RecordsIncomplete,
     );
     let user = (
         json!({ "discovery": { "etcd": { "endpoints": ["h:1"], "token": "t" } } }),
         "failed to join discovery cluster (etcdserver: permission denied): t at h:1",
-        "let the user that the members name read and write the token's keys there, or name another in \
+        "give the discovery user read and write access to the token's keys, or set another user in \
          spec.pod.extraArgs",
         ConditionReason::FoundingRefused,
     );
@@ -409,10 +413,7 @@ fn what_may_pass_is_tried_again_by_and_by() {
         world.refused.insert(name.clone(), said.to_owned());
         let story = world.settle();
         let last = story.last().expect("a story");
-        assert!(
-            last.starts_with(&format!("waits for a person: {way_out}; the members try again at")),
-            "{last}"
-        );
+        assert!(last.starts_with(&format!("waits for manual action: {way_out}; next retry at")), "{last}");
         refused(&world, reason, said);
         world.wait(61);
         let again = world.pass(1.0, true);

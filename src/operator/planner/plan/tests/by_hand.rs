@@ -10,8 +10,8 @@ use crate::step::Step;
 
 const STRANGER: MemberId = MemberId(0xf0);
 
-const HANDS_OFF: &str = "rests: members that the operator did not make are counted and left alone, and until they \
-                         are gone it adds none, and removes only who has lost its disk: stranger (http://10.0.0.9:2380)";
+const HANDS_OFF: &str = "rests: found unmanaged members: stranger; until you remove them, the operator adds no members and \
+     removes only members that lost their volume (http://10.0.0.9:2380)";
 
 /// Somebody adds a member by hand, and it serves.
 pub(super) fn a_stranger_joins(world: &mut World) {
@@ -66,7 +66,7 @@ fn a_member_that_was_added_by_hand_is_counted_and_left_alone() {
     world.strangers.clear();
     let story = without_marks(world.settle());
     let waits = story.last().expect("a story");
-    assert!(waits.ends_with("to be healthy: 3 voters are, 4 are needed"), "{waits}");
+    assert!(waits.ends_with("to be healthy (healthy voters: 3, required: 4)"), "{waits}");
     assert_eq!(world.serving_voters(), 3);
     world.strangers.insert(STRANGER);
     let story = without_marks(world.settle());
@@ -124,7 +124,7 @@ fn a_member_whose_disk_is_lost_leaves_while_a_stranger_is_there() {
     let lost = world.name(2);
     world.lose_disk(&lost);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "remove db-2 from the members: db-2 has failed: its disk is not there");
+    assert_eq!(story[0], "remove member db-2: db-2 has failed: its volume is missing");
     assert_eq!(story.last().map(String::as_str), Some(HANDS_OFF));
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
     a_stranger_leaves(&mut world);
@@ -140,7 +140,7 @@ fn without_a_stranger_that_counted_a_majority_may_be_gone() {
     world.kill(&lost);
     assert!(!world.quorate());
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "start db-2: the process of db-2 is over: exit code 137");
+    assert_eq!(story[0], "start db-2: db-2 terminated: exit code 137");
 }
 
 #[test]
@@ -150,15 +150,15 @@ fn a_member_that_was_removed_by_hand_is_followed_by_another() {
     told(
         &without_marks(world.settle()),
         "
-        stop db-1: db-1 runs and is not a member
+        stop db-1: db-1 is no longer a member
         add db-3 as learner: the cluster has 2 members, spec.replicas is 3
-        start db-3: db-3 is a member and has no process
+        start db-3: db-3 is not running
         waits for db-3 to start
-        retire the disk of db-1: db-1 has left and its disk is still there
+        retain the volume of db-1: db-1 was removed from the cluster
         waits for db-3 to start
         waits for db-3 to catch up
-        promote db-3: learner db-3 is in step
-        rests: the cluster is as the spec says
+        promote db-3: learner db-3 is in sync
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();

@@ -57,10 +57,7 @@ fn a_damaged_disk_that_reaches_further_than_a_whole_one_begins_anew_when_a_perso
     lose_disks(&mut world, &[2]);
     settle(&mut world);
     let plan = plan_of(&world);
-    assert_eq!(
-        (&*plan.source, &*plan.given_up[0]),
-        ("db-1", "entries 49991 to 49995 of db-0, the last of term 1")
-    );
+    assert_eq!((&*plan.source, &*plan.given_up[0]), ("db-1", "entries 49991 to 49995 of db-0 (last term 1)"));
     world.spec.recovery.source = Some("db-0".to_owned());
     world.settle();
     let plan = plan_of(&world);

@@ -12,11 +12,11 @@ use crate::settings::Settings;
 use crate::step::Step;
 
 const REPLACED: &str = "
-    start db-3: db-3 is a member and has no process
+    start db-3: db-3 is not running
     waits for db-3 to start
     waits for db-3 to catch up
-    promote db-3: learner db-3 is in step
-    rests: the cluster is as the spec says";
+    promote db-3: learner db-3 is in sync
+    rests: the cluster matches the spec";
 
 fn then_replaced(first: &str) -> String {
     format!("{first}\nadd db-3 as learner: the cluster has 2 members, spec.replicas is 3{REPLACED}")
@@ -30,8 +30,8 @@ fn a_member_whose_disk_is_gone_is_replaced_at_once() {
     told(
         &without_marks(world.settle()),
         &then_replaced(
-            "remove db-1 from the members: db-1 has failed: its disk is not there
-             stop db-1: db-1 runs and is not a member",
+            "remove member db-1: db-1 has failed: its volume is missing
+             stop db-1: db-1 is no longer a member",
         ),
     );
     world.assert_at_rest();
@@ -47,10 +47,9 @@ fn a_member_with_a_corrupt_disk_is_replaced_and_its_disk_kept() {
     let corrupt = world.name(2);
     world.unfit.insert(corrupt.clone());
     let story = without_marks(world.settle());
-    let removed =
-        "remove db-2 from the members: db-2 has failed: a checksum of the log does not fit".to_owned();
+    let removed = "remove member db-2: db-2 has failed: a checksum of the log does not fit".to_owned();
     assert!(story.contains(&removed), "{story:?}");
-    assert!(story.contains(&"retire the disk of db-2: db-2 has left and its disk is still there".to_owned()));
+    assert!(story.contains(&"retain the volume of db-2: db-2 was removed from the cluster".to_owned()));
     let mark = &world.disks[&corrupt].mark;
     assert!(mark.quarantined.is_some() && mark.retired, "{mark:?}");
     world.assert_at_rest();
@@ -63,7 +62,7 @@ fn the_leader_fails_and_is_replaced() {
     let leader = world.name(0);
     world.lose_disk(&leader);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "remove db-0 from the members: db-0 has failed: its disk is not there");
+    assert_eq!(story[0], "remove member db-0: db-0 has failed: its volume is missing");
     world.assert_at_rest();
 }
 
@@ -76,14 +75,17 @@ fn a_member_without_contact_is_replaced_after_a_while_and_not_before() {
     world.wait(40);
     let story = without_marks(world.settle());
     let waits = story.last().expect("a story");
-    assert!(waits.starts_with("waits for db-2 to come back; it is replaced at 1970-01-01T00:05:"), "{waits}");
+    assert!(
+        waits.starts_with("waits for db-2 to recover; it will be replaced at 1970-01-01T00:05:"),
+        "{waits}"
+    );
     let member = world.status.members.iter().find(|member| member.name == "db-2").expect("it is shown");
     assert_eq!(member.health, MemberHealth::Unknown);
     assert!(member.unreachable_since.is_some());
     world.wait(300);
     let story = without_marks(world.settle());
     assert!(
-        story[0].starts_with("remove db-2 from the members: db-2 has failed: the leader has had no contact"),
+        story[0].starts_with("remove member db-2: db-2 has failed: unreachable from the leader"),
         "{story:?}"
     );
     world.cut_off.clear();
@@ -115,7 +117,7 @@ fn nothing_is_begun_while_most_are_out_of_sight() {
     let mut world = World::settled(3);
     world.out_of_sight.extend([world.name(0), world.name(1)]);
     world.spec.replicas = 4;
-    assert_eq!(world.settle(), ["waits for a majority of the voters to serve again"]);
+    assert_eq!(world.settle(), ["waits for quorum to be restored"]);
     world.out_of_sight.clear();
     world.settle();
     world.assert_at_rest();
@@ -161,7 +163,7 @@ fn the_time_without_a_leader_counts_against_nobody() {
     // From now on there is somebody who misses it.
     world.wait(300);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove db-2 from the members"), "{story:?}");
+    assert!(story[0].starts_with("remove member db-2"), "{story:?}");
 }
 
 /// Nobody saw that no majority served, but those that were not connected either.
@@ -180,7 +182,7 @@ fn an_outage_while_the_operator_is_away_counts_against_nobody() {
     }
     world.together_for = Some(Duration::from_secs(402));
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove db-2 from the members"), "{story:?}");
+    assert!(story[0].starts_with("remove member db-2"), "{story:?}");
 }
 
 /// The leader reaches it, and it does not serve: it would be waited for without end.
@@ -193,10 +195,10 @@ fn a_sick_member_that_is_asked_to_move_leaves_before_another_comes() {
     world.asked_to_move = Some(1);
     world.wait(10);
     let story = without_marks(world.settle());
-    let asks = "kvorum.dev/replace asks for db-1 to be moved";
+    let asks = "kvorum.dev/replace requests replacement of db-1";
     let at = |line: &str| story.iter().position(|told| told == line).unwrap_or_else(|| panic!("{story:#?}"));
     let added = at("add db-3 as learner: the cluster has 2 members, spec.replicas is 3");
-    assert!(at(&format!("remove db-1 from the members: {asks}")) < added);
+    assert!(at(&format!("remove member db-1: {asks}")) < added);
     world.assert_at_rest();
     assert!(world.status.replaced.is_empty());
     assert!(world.disks[&sick].mark.quarantined.is_some());
@@ -212,7 +214,7 @@ fn a_member_that_ends_again_and_again_can_be_moved() {
     world.wait(10);
     world.asked_to_move = Some(1);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "remove db-1 from the members: kvorum.dev/replace asks for db-1 to be moved");
+    assert_eq!(story[0], "remove member db-1: kvorum.dev/replace requests replacement of db-1");
     world.spec.image = None;
     world.settle();
     world.assert_at_rest();
@@ -241,8 +243,8 @@ fn a_learner_that_never_catches_up_can_be_moved() {
     world.settle();
     world.asked_to_move = Some(3);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "remove db-3 from the members: kvorum.dev/replace asks for db-3 to be moved");
-    assert!(story.contains(&"promote db-4: learner db-4 is in step".to_owned()), "{story:?}");
+    assert_eq!(story[0], "remove member db-3: kvorum.dev/replace requests replacement of db-3");
+    assert!(story.contains(&"promote db-4: learner db-4 is in sync".to_owned()), "{story:?}");
     world.assert_at_rest();
 }
 
@@ -256,7 +258,7 @@ fn a_learner_that_is_waited_for_gets_new_settings_first() {
     world.settle();
     world.spec.snapshot_count = 500;
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "stop db-3: db-3 runs with another spec.snapshotCount");
+    assert_eq!(story[0], "stop db-3: rolling update: db-3 has an outdated spec.snapshotCount");
     assert_eq!(story.last().map(String::as_str), Some("waits for db-3 to catch up"));
     assert!(!world.votes(&slow));
     world.slow.clear();
@@ -314,7 +316,7 @@ fn a_replacement_is_finished_while_another_member_is_away() {
     world.lose_disk(&lost);
     world.cut_off(&away);
     let story = without_marks(world.settle());
-    assert!(story.contains(&"promote db-5: learner db-5 is in step".to_owned()), "{story:?}");
+    assert!(story.contains(&"promote db-5: learner db-5 is in sync".to_owned()), "{story:?}");
     assert_eq!((world.voters(), world.serving_voters()), (5, 4));
 }
 
@@ -327,9 +329,9 @@ fn a_replacement_is_finished_while_the_next_waits_for_the_budget() {
         world.lose_disk(&lost);
     }
     let story = without_marks(world.settle());
-    assert!(story.contains(&"promote db-5: learner db-5 is in step".to_owned()), "{story:?}");
+    assert!(story.contains(&"promote db-5: learner db-5 is in sync".to_owned()), "{story:?}");
     let waits = story.last().expect("a story");
-    assert!(waits.ends_with("no more than 1 members are replaced within an hour"), "{waits}");
+    assert!(waits.ends_with("(spec.replacement.maxPerHour is 1)"), "{waits}");
     assert_eq!((world.voters(), world.serving_voters()), (5, 4));
     world.wait(3600);
     world.settle();
@@ -345,8 +347,8 @@ fn a_member_on_the_disk_of_another_is_replaced_and_the_disk_kept() {
     let id = world.list[2].id;
     world.mistake_disk(&member, &other);
     let story = without_marks(world.settle());
-    let why = format!("it runs as member {id}, on a disk that is not its own");
-    assert_eq!(story[0], format!("remove db-1 from the members: db-1 has failed: {why}"));
+    let why = format!("its volume contains the data of member {id}");
+    assert_eq!(story[0], format!("remove member db-1: db-1 has failed: {why}"));
     world.assert_at_rest();
     let mark = &world.disks[&member].mark;
     assert!(mark.quarantined.is_some() && mark.retired, "{mark:?}");
@@ -393,7 +395,7 @@ fn a_learner_that_dies_gives_way_to_another() {
     world.settle();
     world.wait(300);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove db-3 from the members: db-3 has failed"), "{story:?}");
+    assert!(story[0].starts_with("remove member db-3: db-3 has failed"), "{story:?}");
     world.cut_off.clear();
     world.settle();
     world.assert_at_rest();
@@ -435,8 +437,8 @@ fn two_members_fail_and_both_are_replaced() {
     assert_eq!(
         settle_changes(&mut world),
         [
-            "remove db-1 from the members",
-            "remove db-3 from the members",
+            "remove member db-1",
+            "remove member db-3",
             "add db-5 as learner",
             "promote db-5",
             "add db-6 as learner",
@@ -454,7 +456,7 @@ fn a_failure_during_a_scale_is_mended_first() {
     let lost = world.name(0);
     world.lose_disk(&lost);
     let story = without_marks(world.settle());
-    assert!(story.iter().any(|line| line.starts_with("remove db-0")), "{story:?}");
+    assert!(story.iter().any(|line| line.starts_with("remove member db-0")), "{story:?}");
     world.assert_at_rest();
     assert_eq!(world.voters(), 5);
 }
@@ -468,7 +470,7 @@ fn a_voter_that_fails_while_a_learner_is_in_step_holds_nothing_up() {
     world.lose_disk(&lost);
     assert_eq!(
         settle_changes(&mut world),
-        ["promote db-3", "remove db-2 from the members", "add db-4 as learner", "promote db-4"]
+        ["promote db-3", "remove member db-2", "add db-4 as learner", "promote db-4"]
     );
     world.assert_at_rest();
 }
@@ -502,8 +504,8 @@ fn a_learner_whose_disk_is_lost_gives_way_to_another() {
     let learner = world.name(3);
     world.lose_disk(&learner);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "remove db-3 from the members: db-3 has failed: its disk is not there");
-    assert!(story.contains(&"promote db-4: learner db-4 is in step".to_owned()), "{story:?}");
+    assert_eq!(story[0], "remove member db-3: db-3 has failed: its volume is missing");
+    assert!(story.contains(&"promote db-4: learner db-4 is in sync".to_owned()), "{story:?}");
     world.assert_at_rest();
 }
 
@@ -530,7 +532,7 @@ fn the_hours_budget_is_kept() {
     world.lose_disk(&second);
     let story = without_marks(world.settle());
     let waits = story.last().expect("a story");
-    assert!(waits.ends_with("no more than 1 members are replaced within an hour"), "{waits}");
+    assert!(waits.ends_with("(spec.replacement.maxPerHour is 1)"), "{waits}");
     world.wait(3600);
     world.settle();
     world.assert_at_rest();
@@ -545,7 +547,8 @@ fn switched_off_a_lost_disk_is_reported_and_left_alone() {
     let story = without_marks(world.settle());
     told(
         &story,
-        "waits for a person: bring the disk of db-2 back, or annotate the resource with kvorum.dev/replace=db-2",
+        "waits for manual action: restore the volume of db-2, or annotate the resource with \
+         kvorum.dev/replace=db-2",
     );
     let degraded = world.status.conditions.iter().find(|held| held.kind == ConditionType::Degraded);
     assert_eq!(degraded.map(|held| held.reason), Some(ConditionReason::DiskMissing));
@@ -577,7 +580,7 @@ fn a_process_that_cannot_stop_holds_no_replacement_up() {
     world.settle();
     world.wait(300);
     let story = without_marks(world.settle());
-    assert!(story.contains(&"promote db-3: learner db-3 is in step".to_owned()), "{story:?}");
+    assert!(story.contains(&"promote db-3: learner db-3 is in sync".to_owned()), "{story:?}");
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
     assert!(world.processes.contains_key(&stuck));
 }
@@ -587,23 +590,24 @@ fn a_member_that_is_asked_to_move_leaves_when_another_serves_in_its_place() {
     let mut world = World::settled(3);
     world.leader = Some(world.list[1].id);
     world.asked_to_move = Some(1);
-    let asks = "kvorum.dev/replace asks for db-1 to be moved";
+    let asks = "kvorum.dev/replace requests replacement of db-1";
     told(
         &without_marks(world.settle()),
         &format!(
             "add db-3 as learner: {asks}
-            start db-3: db-3 is a member and has no process
+            start db-3: db-3 is not running
             waits for db-3 to start
             waits for db-3 to catch up
-            promote db-3: learner db-3 is in step
-            bring up to date: db-1 as leaving, the mark of db-0, the mark of db-1, the mark of db-2, the mark of db-3: objects around the members are not what they should be
-            waits for clients to be led away from db-1
-            move leadership from db-1 to db-0: db-1 is next and leads: it hands over first
-            remove db-1 from the members: {asks}
-            stop db-1: db-1 runs and is not a member
+            promote db-3: learner db-3 is in sync
+            update db-1 as leaving, the mark of db-0, the mark of db-1, the mark of db-2, the mark of \
+            db-3: owned resources are out of date
+            waits for db-1 to be removed from the Service endpoints
+            transfer leadership from db-1 to db-0: db-1 is the leader and is about to stop
+            remove member db-1: {asks}
+            stop db-1: db-1 is no longer a member
             waits for db-1 to stop
-            retire the disk of db-1: db-1 has left and its disk is still there
-            rests: the cluster is as the spec says"
+            retain the volume of db-1: db-1 was removed from the cluster
+            rests: the cluster matches the spec"
         ),
     );
     world.assert_at_rest();
@@ -620,7 +624,7 @@ fn while_nobody_can_tell_whose_data_are_right_nothing_is_changed_but_by_a_person
         world.spec.replicas = wanted;
         let story = without_marks(world.settle());
         assert!(
-            story[0].starts_with("waits for a person: find out which members hold the right data"),
+            story[0].starts_with("waits for manual action: determine which members have the correct data"),
             "{story:?}"
         );
         // A new leader has yet to compare.
@@ -645,7 +649,7 @@ fn whose_data_a_person_calls_wrong_hands_over_before_another_joins() {
     world.compared = Some(Compared { agreement: Agreement::NoMajority, detail: "at revision 17".to_owned() });
     world.asked_to_move = Some(0);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("move leadership from db-0"), "{story:?}");
+    assert!(story[0].starts_with("transfer leadership from db-0"), "{story:?}");
     assert!(story[1].starts_with("add db-3"), "{story:?}");
     assert!(!world.votes(&world.name(0)));
 }
@@ -684,7 +688,7 @@ fn a_disk_that_is_being_deleted_for_ever_is_lost() {
     world.lose_process(&name);
     let story = without_marks(world.settle());
     assert!(
-        story[0].starts_with("remove db-1 from the members: db-1 has failed: its disk is being deleted"),
+        story[0].starts_with("remove member db-1: db-1 has failed: its volume is being deleted"),
         "{story:?}"
     );
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
@@ -719,7 +723,7 @@ fn an_election_gives_a_dead_member_no_more_time() {
     world.settle();
     world.wait(60);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove db-2 from the members"), "{story:?}");
+    assert!(story[0].starts_with("remove member db-2"), "{story:?}");
 }
 
 /// It may be the operator that is cut off, and the new settings that break members.

@@ -40,7 +40,7 @@ fn a_bad_image_halts_the_roll_and_a_good_one_mends_it_at_any_size() {
         assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::Halted);
         assert_eq!(held(&world, ConditionType::Progressing).status, ConditionStatus::False);
         assert!(
-            ready.message.contains("take it back") && ready.message.contains("ImagePullBackOff"),
+            ready.message.contains("fix or revert") && ready.message.contains("ImagePullBackOff"),
             "{ready:?}"
         );
         let voters = world.voters();
@@ -95,7 +95,7 @@ fn an_image_that_hangs_can_be_corrected_where_it_took_the_majority() {
         world.wait(31);
         world.spec.image = Some("kvorum:good".to_owned());
         let story = world.settle();
-        assert!(story[0].ends_with("runs with another spec.image"), "{story:?}");
+        assert!(story[0].ends_with("has an outdated spec.image"), "{story:?}");
         world.assert_at_rest();
     }
 }
@@ -148,7 +148,7 @@ fn the_history_tells_each_operation_once_and_how_long_it_took() {
         let ended = told.ended.as_ref().expect("it is over").0;
         assert_eq!(told.seconds, Some(ended.duration_since(told.began.0).as_secs()), "{told:?}");
     }
-    assert_eq!(world.status.history[1].reason, "db-1 runs with another spec.snapshotCount");
+    assert_eq!(world.status.history[1].reason, "rolling update: db-1 has an outdated spec.snapshotCount");
     for round in 0..12 {
         world.spec.snapshot_count = 1_000 + round;
         world.settle();
@@ -197,7 +197,7 @@ fn a_roll_to_an_older_release_halts_at_the_first_member() {
     let degraded = held(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
-        degraded.message.contains("runs Kvorum 0.1, and the cluster as a whole has run 0.2"),
+        degraded.message.contains("runs Kvorum 0.1, but the cluster's feature level requires 0.2"),
         "{}",
         degraded.message
     );
@@ -216,7 +216,7 @@ fn a_roll_over_two_releases_halts_at_the_first_member() {
     let degraded = held(&world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::VersionSkew);
     assert!(
-        degraded.message.ends_with("set an image of Kvorum 0.3 first, or of 0.2 again"),
+        degraded.message.ends_with("upgrade to Kvorum 0.3 first, or revert spec.image to 0.2"),
         "{}",
         degraded.message
     );
@@ -278,10 +278,8 @@ fn assert_refused(world: &World) {
     let degraded = held(world, ConditionType::Degraded);
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
-        degraded.message.contains("needs Kvorum 0.2 or later, and db-")
-            && degraded
-                .message
-                .ends_with("set the image that was there before, or another of Kvorum 0.2 or later"),
+        degraded.message.contains("requires Kvorum 0.2 or later, but its image is older")
+            && degraded.message.ends_with("set spec.image to Kvorum 0.2 or later"),
         "{}",
         degraded.message
     );
@@ -340,7 +338,7 @@ fn a_source_that_gets_an_older_image_begins_anew_by_the_same_plan_once_that_is_c
     world.spec.image = Some("kvorum:older".to_owned());
     confirm(&mut world);
     let story = world.settle();
-    let last = "waits for a person: set the image that was there before, or another of Kvorum 0.2 or later";
+    let last = "waits for manual action: set spec.image to Kvorum 0.2 or later";
     assert_eq!(story.last().map(String::as_str), Some(last), "{story:#?}");
     world.spec.image = Some("kvorum:later".to_owned());
     world.settle();
@@ -357,6 +355,6 @@ fn a_founder_that_is_too_old_for_its_disk_is_told_of_as_such() {
     let mut look = world.look();
     look.seen.answers.insert(world.name(0), Answer::TooOld { needs: "0.2".to_owned() });
     let plan = world.pass_seeing(&look);
-    assert_eq!(plan.reason.to_string(), "db-0 cannot come to a cluster: its disk needs Kvorum 0.2 or later");
+    assert_eq!(plan.reason.to_string(), "db-0 cannot bootstrap: its data requires Kvorum 0.2 or later");
     assert_eq!(held(&world, ConditionType::Degraded).reason, ConditionReason::DowngradeRefused);
 }

@@ -19,11 +19,12 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
     told(
         &without_marks(world.settle()),
         "
-        stop db-0, db-2 and keep the disks: spec.hibernate is true: no member runs until it is false; their disks are kept
+        stop db-0, db-2 and keep the volumes: spec.hibernate is true: members are stopped and their \
+        volumes are kept
         waits for db-0, db-2 to stop
-        stop db-1 and keep the disks: spec.hibernate is true: no member runs until it is false; their disks are kept
+        stop db-1 and keep the volumes: spec.hibernate is true: members are stopped and their volumes are kept
         waits for db-1 to stop
-        rests: spec.hibernate is true: no member runs until it is false; their disks are kept
+        rests: spec.hibernate is true: members are stopped and their volumes are kept
         ",
     );
     assert!(world.processes.is_empty() && world.disks.len() == 3);
@@ -46,11 +47,11 @@ fn all_members_stop_the_leader_last_and_wake_on_their_disks() {
     told(
         &without_marks(world.settle()),
         "
-        start db-0: spec.hibernate is false again: the members start on their disks
-        start db-1: spec.hibernate is false again: the members start on their disks
-        start db-2: spec.hibernate is false again: the members start on their disks
+        start db-0: resuming from hibernation
+        start db-1: resuming from hibernation
+        start db-2: resuming from hibernation
         waits for db-0, db-1, db-2 to start
-        rests: the cluster is as the spec says
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -107,7 +108,7 @@ fn edits_wait_until_it_wakes() {
     world.settle();
     world.spec.replicas = 5;
     world.spec.snapshot_count = 500;
-    let rest = "rests: spec.hibernate is true: no member runs until it is false; their disks are kept";
+    let rest = "rests: spec.hibernate is true: members are stopped and their volumes are kept";
     told(&world.settle(), rest);
     world.spec.hibernate = false;
     world.settle();

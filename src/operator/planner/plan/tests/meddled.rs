@@ -28,7 +28,8 @@ fn a_disk_that_goes_with_its_process_is_for_a_person_to_save() {
     assert_eq!(plan_of(&world).verdict, RecoveryVerdict::Lossless);
     told(
         &story[story.len() - 1..],
-        "waits for a person: save what db-1 holds, or name another in spec.recovery.source: its disk is being deleted, and is gone when it stops",
+        "waits for manual action: back up the data of db-1, or set spec.recovery.source to another \
+         member; its PVC is Terminating and will be deleted when it stops",
     );
     assert_eq!(world.processes[&last].state, ProcessState::Running);
 }
@@ -96,7 +97,7 @@ fn a_disk_that_is_listed_no_more_proves_nothing_against_its_process() {
     let story = without_marks(world.settle());
     told(
         &story[story.len() - 1..],
-        "waits for a person: see to it that db-0, db-2 cannot run any more, and delete what is left there",
+        "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
     assert!(plan_of(&world).begun.is_none());
     away.iter().for_each(|name| _ = world.processes.remove(name));

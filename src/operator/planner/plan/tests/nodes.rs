@@ -19,7 +19,7 @@ fn a_cordon_alone_moves_nobody() {
         world.spec.replacement.on_drain = on_drain;
         let cordoned = world.name(1);
         world.nodes.insert(cordoned, Node::Cordoned);
-        told(&world.settle(), "rests: the cluster is as the spec says");
+        told(&world.settle(), "rests: the cluster matches the spec");
         world.wait(24 * 3600);
         world.settle();
         world.assert_at_rest();
@@ -33,8 +33,8 @@ fn a_member_whose_node_is_drained_waits_for_it() {
     let drained = world.name(1);
     let id = world.list[1].id;
     world.drain(&drained);
-    let waits = "waits for node-of-db-1, which is cordoned, to take db-1 again; with spec.replacement.onDrain Migrate \
-                 another would take its place";
+    let waits = "waits for node node-of-db-1 to be uncordoned so that db-1 can start; set \
+         spec.replacement.onDrain to Migrate to replace the member instead";
     world.settle();
     world.wait(24 * 3600);
     assert_eq!(without_marks(world.settle()), [waits]);
@@ -56,7 +56,10 @@ fn nobody_is_started_again_who_would_find_his_node_closed() {
         let story = without_marks(world.settle());
         assert!(story.iter().all(|line| !line.starts_with("stop db-1")), "{story:#?}");
         let waits = story.last().expect("a story");
-        assert!(waits.starts_with("waits for node-of-db-1, which is cordoned, to be open again"), "{waits}");
+        assert!(
+            waits.starts_with("waits for node node-of-db-1 to be uncordoned so that db-1 can be restarted"),
+            "{waits}"
+        );
         assert_eq!(world.serving_voters(), 3);
         world.nodes.clear();
         world.settle();
@@ -86,13 +89,13 @@ fn a_drained_member_moves_where_the_spec_says_so() {
     let drained = world.name(1);
     world.leader = Some(world.list[1].id);
     world.drain(&drained);
-    let moves = "db-1 moves: node-of-db-1 is drained, and its disk can be used nowhere else";
+    let moves = "migrating db-1: its volume is bound to drained node node-of-db-1";
     assert_eq!(
         changes(world.settle()),
         [
-            &*format!("remove db-1 from the members: {moves}"),
+            &*format!("remove member db-1: {moves}"),
             "add db-3 as learner: the cluster has 2 members, spec.replicas is 3",
-            "promote db-3: learner db-3 is in step",
+            "promote db-3: learner db-3 is in sync",
         ]
     );
     world.assert_at_rest();
@@ -108,10 +111,10 @@ fn a_member_on_a_node_that_is_being_emptied_leaves_when_another_serves_in_its_pl
     let driven = world.name(1);
     world.nodes.insert(driven.clone(), Node::Emptied);
     let story = without_marks(world.settle());
-    let moves = "db-1 moves: node-of-db-1 is drained, and its disk can be used nowhere else";
+    let moves = "migrating db-1: its volume is bound to drained node node-of-db-1";
     assert_eq!(story[0], format!("add db-3 as learner: {moves}"));
     let at = |line: &str| story.iter().position(|told| told.starts_with(line)).expect(line);
-    assert!(at("promote db-3") < at(&format!("remove db-1 from the members: {moves}")), "{story:#?}");
+    assert!(at("promote db-3") < at(&format!("remove member db-1: {moves}")), "{story:#?}");
     world.assert_at_rest();
     assert!(world.status.replaced.is_empty());
 }
@@ -127,8 +130,7 @@ fn a_member_whose_node_is_gone_with_its_disk_is_replaced_at_once() {
     let story = without_marks(world.settle());
     assert_eq!(
         story[0],
-        "remove db-2 from the members: db-2 has failed: node-of-db-2 is gone, and its disk could be used nowhere \
-         else"
+        "remove member db-2: db-2 has failed: its volume is bound to node node-of-db-2, which is gone"
     );
     assert!(story.iter().all(|line| !line.starts_with("start db-2")), "{story:#?}");
     assert_eq!((world.voters(), world.serving_voters()), (3, 3));
@@ -154,5 +156,8 @@ fn nodes_that_cannot_be_seen_are_no_reason_to_move() {
     );
     world.wait(300);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove db-1 from the members: db-1 has failed: the leader"), "{story:#?}");
+    assert!(
+        story[0].starts_with("remove member db-1: db-1 has failed: unreachable from the leader"),
+        "{story:#?}"
+    );
 }

@@ -34,14 +34,15 @@ fn disks_of_replaced_members_are_listed_with_what_they_hold_and_when_they_go() {
     replace_one(&mut world);
     let [disk] = &world.status.quarantined[..] else { panic!("{:?}", world.status.quarantined) };
     assert_eq!(disk.name, "db-0");
-    assert_eq!(disk.holds, "what member 2 of cluster c1 had written when it left");
+    assert_eq!(disk.holds, "data of member 2 of cluster c1 at the time of its removal");
     assert_eq!(disk.until.0.duration_since(disk.since.0).as_hours(), 168);
     world.wait(168 * 3600);
     assert_eq!(
         without_marks(world.settle()),
         [
-            "delete the disk of db-0: the disk of db-0 was kept, as spec.storage.retention says, for 168 h",
-            "rests: the cluster is as the spec says"
+            "delete the volume of db-0: the quarantine of volume db-0 has ended: \
+             spec.storage.retention.quarantineHours is 168",
+            "rests: the cluster matches the spec"
         ]
     );
     assert!(listed(&world).is_empty());
@@ -58,8 +59,8 @@ fn of_more_disks_than_are_to_be_kept_the_oldest_go() {
     world.spec.storage.retention.quarantine_max = 2;
     assert_eq!(
         without_marks(world.settle())[0],
-        "delete the disk of db-0: the disk of db-0 was kept, and spec.storage.retention keeps no more than 2 of its \
-         kind"
+        "delete the volume of db-0: the quarantine of volume db-0 has ended: \
+         spec.storage.retention.quarantineMax is 2"
     );
     assert_eq!(listed(&world), ["db-2", "db-3"]);
     world.assert_at_rest();
@@ -115,7 +116,7 @@ fn a_disk_that_is_found_again_when_its_member_has_been_replaced_is_kept() {
     world.settle();
     world.disks.insert(away, disk);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "retire the disk of db-1: db-1 has left and its disk is still there");
+    assert_eq!(story[0], "retain the volume of db-1: db-1 was removed from the cluster");
     assert_eq!(listed(&world), ["db-1"]);
     world.assert_at_rest();
 }

@@ -55,15 +55,15 @@ fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     told(
         &story[1..],
         &format!(
-            "stop db-1: db-0, db-2 are lost, 1 of 3 voters may be left; those that are left hold still and say where their disks stand
+            "stop db-1: db-0, db-2 are lost, at most 1 of 3 voters remain; inspecting the surviving volumes
             waits for db-1 to start
-            start db-1: db-0, db-2 are lost, 1 of 3 voters may be left; those that are left hold still and say where their disks stand
+            start db-1: db-0, db-2 are lost, at most 1 of 3 voters remain; inspecting the surviving volumes
             waits for db-1 to start
-            waits for a person: annotate the resource with kvorum.dev/confirm-recovery={id}"
+            waits for manual action: annotate the resource with kvorum.dev/confirm-recovery={id}"
         ),
     );
     assert!(
-        story[0].starts_with("waits for a majority to come back; members are judged at 1970"),
+        story[0].starts_with("waits for quorum to be restored; recovery planning starts at 1970"),
         "{story:?}"
     );
     let plan = plan_of(&world);
@@ -82,11 +82,14 @@ fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     let story = without_marks(world.settle());
     assert!(
         story[0].starts_with(
-            "stop db-1: db-0, db-2 are lost, 1 of 3 voters may be left; the plan is carried out"
+            "stop db-1: db-0, db-2 are lost, at most 1 of 3 voters remain; starting the recovery"
         ),
         "{story:?}"
     );
-    assert!(story.contains(&format!("start db-1: db-1 begins the cluster anew, by plan {id}")), "{story:?}");
+    assert!(
+        story.contains(&format!("start db-1: rebuilding the cluster from db-1 with plan {id}")),
+        "{story:?}"
+    );
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-1", "db-3", "db-4"]);
     assert_eq!(world.status.epoch, Some(format!("1-{id}")));
@@ -266,7 +269,7 @@ fn members_on_nodes_that_are_gone_are_lost() {
     assert!(story.iter().any(|line| line.starts_with("stop db-0:")), "{story:?}");
     told(
         &story[story.len() - 1..],
-        "waits for a person: see to it that db-0, db-2 cannot run any more, and delete what is left there",
+        "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
     assert!(plan_of(&world).begun.is_none());
     for name in &away {
@@ -355,7 +358,7 @@ fn the_whole_cluster_stopped_is_a_plain_restart() {
     }
     world.wait(3600);
     let story = without_marks(world.settle());
-    assert!(story.iter().all(|line| !line.contains("hold")), "{story:?}");
+    assert!(story.iter().all(|line| !line.contains("inspect")), "{story:?}");
     world.assert_at_rest();
     assert_eq!(world.status.epoch, None);
 }
@@ -371,7 +374,8 @@ fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
     let story = without_marks(world.settle());
     told(
         &story[story.len() - 1..],
-        "waits for a person: bring db-2 back, or name in spec.recovery.treatAsLost who does not come back",
+        "waits for manual action: bring db-2 back, or list permanently lost members in \
+         spec.recovery.treatAsLost",
     );
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::AwaitingUnknown);
     assert!(!world.processes[&kept].holds);
@@ -381,7 +385,7 @@ fn whoever_merely_does_not_answer_is_waited_for_until_a_person_names_it() {
     let _planned = settle(&mut world);
     confirm(&mut world);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("stop db-2:") && story[0].contains("kept from taking part"), "{story:?}");
+    assert!(story[0].starts_with("stop db-2:") && story[0].contains("fencing the old members"), "{story:?}");
     world.stuck.clear();
     world.settle();
     world.assert_at_rest();
@@ -403,7 +407,7 @@ fn whoever_is_slow_to_say_where_it_stands_holds_nothing_up() {
     assert!(world.processes[&slow].holds && world.processes[&slow].state.is_starting());
     confirm(&mut world);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("stop db-3:") && story[0].contains("the plan is carried out"), "{story:?}");
+    assert!(story[0].starts_with("stop db-3:") && story[0].contains("starting the recovery"), "{story:?}");
     world.assert_at_rest();
     assert_eq!(voters(&world), ["db-3", "db-5", "db-6", "db-7", "db-8"]);
     assert!(world.disks[&slow].mark.quarantined.is_some());
@@ -425,7 +429,7 @@ fn nothing_is_begun_while_old_members_could_be_a_majority() {
     let story = without_marks(world.settle());
     told(
         &story,
-        "waits for a person: see to it that db-0, db-2 cannot run any more, and delete what is left there",
+        "waits for manual action: make sure that db-0, db-2 cannot run again, and delete any remaining Pods",
     );
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::Fencing);
     assert!(plan_of(&world).begun.is_none());
@@ -484,7 +488,7 @@ fn a_majority_that_returns_before_it_is_begun_calls_the_plan_off() {
     assert!(plan_of(&world).begun.is_none());
     world.cut_off.clear();
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "stop db-2: db-2 holds still, and a majority may come together with it");
+    assert_eq!(story[0], "stop db-2: db-2 is in inspect-only mode and can help restore quorum");
     world.spec.recovery.treat_as_lost.clear();
     world.settle();
     world.assert_at_rest();
@@ -618,7 +622,8 @@ fn all_disks_lost_founds_nothing_until_a_person_gives_the_data_up() {
         let story = settle(&mut world);
         told(
             &story[story.len() - 1..],
-            "waits for a person: bring a disk back; or give the data up for an empty cluster, by annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
+            "waits for manual action: restore a volume, or discard all data and start an empty cluster \
+             by annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
         );
         holds(&world, ConditionType::DataLost, ConditionStatus::True, ConditionReason::DataLost);
         holds(&world, ConditionType::Ready, ConditionStatus::False, ConditionReason::DataLost);
@@ -661,7 +666,8 @@ fn a_learner_that_has_yet_to_start_is_nothing_to_wait_for() {
     let story = without_marks(world.settle());
     told(
         &story[story.len() - 1..],
-        "waits for a person: bring a disk back; or give the data up for an empty cluster, by annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
+        "waits for manual action: restore a volume, or discard all data and start an empty cluster by \
+         annotating the resource with kvorum.dev/confirm-empty-cluster=c1",
     );
     world.nodes.clear();
     world.settle();
@@ -722,7 +728,7 @@ fn left_to_people_whoever_is_left_is_kept_running() {
     let left = world.name(1);
     world.lose_process(&left);
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "start db-1: db-1 is a member and has no process");
+    assert_eq!(story[0], "start db-1: db-1 is not running");
     assert!(world.processes.contains_key(&left));
     assert_eq!(plan_of(&world).source, "db-1");
 }
@@ -740,7 +746,7 @@ fn a_damaged_disk_that_reached_further_is_told_as_given_up() {
     assert_eq!((plan.source.as_str(), plan.absent), ("db-1", vec!["db-0".to_owned(), "db-2".to_owned()]));
     let seen: Vec<_> = plan.survivors.iter().map(|left| (&*left.member, &*left.checksum)).collect();
     assert_eq!(seen, [("db-0", "a checksum of the log does not fit"), ("db-1", "ok")]);
-    assert_eq!(plan.given_up, ["entries 49991 to 50000 of db-0, the last of term 1"]);
+    assert_eq!(plan.given_up, ["entries 49991 to 50000 of db-0 (last term 1)"]);
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();
@@ -758,7 +764,7 @@ fn a_volume_that_is_gone_is_a_disk_that_is_lost() {
     let mut world = World::settled(3);
     lose(&mut world, &[1]);
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("remove db-1"), "{story:?}");
+    assert!(story[0].starts_with("remove member db-1"), "{story:?}");
     world.assert_at_rest();
     lose(&mut world, &[0, 2]);
     settle(&mut world);

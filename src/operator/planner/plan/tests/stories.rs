@@ -22,12 +22,12 @@ fn three_members_form_together() {
     told(
         &world.settle(),
         "
-        start db-0, db-1, db-2 together: the cluster has not formed: its 3 first members start together
+        start initial members db-0, db-1, db-2: bootstrapping a cluster of 3 members
         waits for db-0, db-1, db-2 to start
-        give the disks of db-0, db-1, db-2 leave to found the cluster: the cluster has not formed: its 3 first members start together
-        waits for db-0, db-1, db-2 to form the cluster
-        bring up to date: the mark of db-0, the mark of db-1, the mark of db-2: objects around the members are not what they should be
-        rests: the cluster is as the spec says
+        issue bootstrap grants to db-0, db-1, db-2: bootstrapping a cluster of 3 members
+        waits for db-0, db-1, db-2 to complete bootstrap
+        update the mark of db-0, the mark of db-1, the mark of db-2: owned resources are out of date
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -40,7 +40,7 @@ fn three_members_form_together() {
 fn one_member_forms_alone() {
     let mut world = World::new(1);
     let story = world.settle();
-    assert_eq!(story[0], "start db-0 together: the cluster has not formed: its first member starts");
+    assert_eq!(story[0], "start initial members db-0: bootstrapping a cluster of 1 member");
     world.assert_at_rest();
 }
 
@@ -52,16 +52,16 @@ fn members_join_one_at_a_time_as_learners() {
         &without_marks(world.settle()),
         "
         add db-3 as learner: the cluster has 3 members, spec.replicas is 5
-        start db-3: db-3 is a member and has no process
+        start db-3: db-3 is not running
         waits for db-3 to start
         waits for db-3 to catch up
-        promote db-3: learner db-3 is in step
+        promote db-3: learner db-3 is in sync
         add db-4 as learner: the cluster has 4 members, spec.replicas is 5
-        start db-4: db-4 is a member and has no process
+        start db-4: db-4 is not running
         waits for db-4 to start
         waits for db-4 to catch up
-        promote db-4: learner db-4 is in step
-        rests: the cluster is as the spec says
+        promote db-4: learner db-4 is in sync
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -76,17 +76,17 @@ fn the_newest_leave_first_and_the_leader_hands_over() {
     told(
         &without_marks(world.settle()),
         "
-        bring up to date: db-3 as leaving, db-4 as leaving: objects around the members are not what they should be
-        waits for clients to be led away from db-3, db-4
-        remove db-3 from the members: the cluster has 5 members, spec.replicas is 3
-        stop db-3: db-3 runs and is not a member
-        move leadership from db-4 to db-0: db-4 is next and leads: it hands over first
-        remove db-4 from the members: the cluster has 4 members, spec.replicas is 3
-        stop db-4: db-4 runs and is not a member
+        update db-3 as leaving, db-4 as leaving: owned resources are out of date
+        waits for db-3, db-4 to be removed from the Service endpoints
+        remove member db-3: the cluster has 5 members, spec.replicas is 3
+        stop db-3: db-3 is no longer a member
+        transfer leadership from db-4 to db-0: db-4 is the leader and is about to stop
+        remove member db-4: the cluster has 4 members, spec.replicas is 3
+        stop db-4: db-4 is no longer a member
         waits for db-3, db-4 to stop
-        retire the disk of db-3: db-3 has left and its disk is still there
-        retire the disk of db-4: db-4 has left and its disk is still there
-        rests: the cluster is as the spec says
+        retain the volume of db-3: db-3 was removed from the cluster
+        retain the volume of db-4: db-4 was removed from the cluster
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -99,11 +99,7 @@ fn members_that_were_just_added_are_connected_for_a_while_before_others_leave() 
     world.settle();
     world.spec.replicas = 3;
     let story = without_marks(world.settle());
-    assert_eq!(
-        story[0],
-        "waits for db-1, db-2, db-3, db-4 to have been connected to the leader for 5 s: until then the servers \
-         count 1 voters and need 4 for a change"
-    );
+    assert_eq!(story[0], "waits for db-1, db-2, db-3, db-4 to stay connected to the leader for 5 s");
     world.assert_at_rest();
 }
 
@@ -113,13 +109,13 @@ fn clients_are_led_back_when_nobody_leaves_after_all() {
     let mut world = World::settled(3);
     world.spec.replicas = 2;
     let led_away = world.pass(1.0, true);
-    assert_eq!(led_away.step.to_string(), "bring up to date: db-2 as leaving");
+    assert_eq!(led_away.step.to_string(), "update db-2 as leaving");
     world.spec.replicas = 3;
     told(
         &world.settle(),
         "
-        bring up to date: db-2 as voter: objects around the members are not what they should be
-        rests: the cluster is as the spec says
+        update db-2 as voter: owned resources are out of date
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -133,7 +129,7 @@ fn a_member_that_is_down_leaves_first() {
     world.processes.get_mut(&down).expect("it runs").state =
         ProcessState::Failing { detail: "CrashLoopBackOff".into() };
     let story = without_marks(world.settle());
-    assert_eq!(story[0], "remove db-1 from the members: the cluster has 5 members, spec.replicas is 4");
+    assert_eq!(story[0], "remove member db-1: the cluster has 5 members, spec.replicas is 4");
     world.assert_at_rest();
 }
 
@@ -159,20 +155,20 @@ fn new_settings_roll_one_member_at_a_time_the_leader_last() {
     told(
         &without_marks(world.settle()),
         "
-        stop db-1: db-1 runs with another spec.timing.electionTimeoutMs
+        stop db-1: rolling update: db-1 has an outdated spec.timing.electionTimeoutMs
         waits for db-1 to stop
-        start db-1: db-1 is a member and has no process
+        start db-1: db-1 is not running
         waits for db-1 to run: it has no node yet
-        stop db-2: db-2 runs with another spec.timing.electionTimeoutMs
+        stop db-2: rolling update: db-2 has an outdated spec.timing.electionTimeoutMs
         waits for db-2 to stop
-        start db-2: db-2 is a member and has no process
+        start db-2: db-2 is not running
         waits for db-2 to run: it has no node yet
-        move leadership from db-0 to db-1: db-0 is next and leads: it hands over first
-        stop db-0: db-0 runs with another spec.timing.electionTimeoutMs
+        transfer leadership from db-0 to db-1: db-0 is the leader and is about to stop
+        stop db-0: rolling update: db-0 has an outdated spec.timing.electionTimeoutMs
         waits for db-0 to stop
-        start db-0: db-0 is a member and has no process
+        start db-0: db-0 is not running
         waits for db-0 to run: it has no node yet
-        rests: the cluster is as the spec says
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -201,10 +197,7 @@ fn a_bad_image_stops_after_one_member_and_can_be_mended() {
     assert_eq!(pending, [("spec.image", 2)]);
     world.spec.image = Some("kvorum:good".to_owned());
     let story = without_marks(world.settle());
-    assert_eq!(
-        story[0],
-        "stop db-1: db-1 does not run (ImagePullBackOff) and the spec has changed since it was made"
-    );
+    assert_eq!(story[0], "stop db-1: db-1 cannot start (ImagePullBackOff) and the spec has changed");
     world.assert_at_rest();
 }
 
@@ -227,10 +220,10 @@ fn a_member_whose_process_is_gone_gets_it_again_on_its_disk() {
     let id = world.list[1].id;
     world.kill(&one);
     let story = world.settle();
-    assert_eq!(story[0], "start db-1: the process of db-1 is over: exit code 137");
+    assert_eq!(story[0], "start db-1: db-1 terminated: exit code 137");
     world.lose_process(&two);
     let story = world.settle();
-    assert_eq!(story[0], "start db-2: db-2 is a member and has no process");
+    assert_eq!(story[0], "start db-2: db-2 is not running");
     world.assert_at_rest();
     assert_eq!(world.list[1].id, id);
 }
@@ -244,11 +237,11 @@ fn all_processes_gone_is_a_plain_restart() {
     told(
         &story,
         "
-        start db-0: db-0 is a member and has no process
-        start db-1: db-1 is a member and has no process
-        start db-2: db-2 is a member and has no process
+        start db-0: db-0 is not running
+        start db-1: db-1 is not running
+        start db-2: db-2 is not running
         waits for db-0, db-1, db-2 to start
-        rests: the cluster is as the spec says
+        rests: the cluster matches the spec
         ",
     );
     world.assert_at_rest();
@@ -264,7 +257,7 @@ fn nothing_is_begun_while_a_member_is_away() {
     let plan = world.pass(1.0, true);
     assert_eq!(
         plan.waiting_on.map(|waiting_on| waiting_on.to_string()).as_deref(),
-        Some("db-2 to be healthy: 2 voters are, 3 are needed")
+        Some("db-2 to be healthy (healthy voters: 2, required: 3)")
     );
 }
 
@@ -274,7 +267,7 @@ fn replicas_changed_while_forming_counts_afterwards() {
     let _interrupted = world.pass(0.7, false);
     world.spec.replicas = 1;
     let story = without_marks(world.settle());
-    assert!(story[0].starts_with("start db-1, db-2 together"), "{story:?}");
+    assert!(story[0].starts_with("start initial members db-1, db-2"), "{story:?}");
     world.assert_at_rest();
 }
 
@@ -285,7 +278,7 @@ fn replicas_changed_in_the_middle_go_on_from_what_is() {
     let _added = world.pass(1.0, true);
     world.spec.replicas = 3;
     let story = without_marks(world.settle());
-    assert_eq!(story.last().map(String::as_str), Some("rests: the cluster is as the spec says"));
+    assert_eq!(story.last().map(String::as_str), Some("rests: the cluster matches the spec"));
     world.assert_at_rest();
 }
 
@@ -307,7 +300,7 @@ fn a_cluster_made_again_takes_over_all_its_disks() {
     world.uid = "uid-2".to_owned();
     let story = world.settle();
     assert!(
-        story[0].ends_with("the disks of all 3 members of an earlier cluster of this name are taken over"),
+        story[0].ends_with("adopting the volumes of all 3 members of a previous cluster with this name"),
         "{story:?}"
     );
     world.assert_at_rest();
@@ -323,8 +316,9 @@ fn a_cluster_made_again_over_some_of_its_disks_is_refused() {
     let missing = world.name(1);
     world.disks.remove(&missing);
     let story = world.settle();
-    told(&story, "waits for a person: delete those disks, or bring back the missing ones");
-    let ready = world.status.conditions.iter().find(|held| held.message.contains("but not those of db-1"));
+    told(&story, "waits for manual action: delete those volumes, or restore the missing ones");
+    let ready =
+        world.status.conditions.iter().find(|held| held.message.contains("but those of db-1 are missing"));
     assert!(ready.is_some(), "{:?}", world.status.conditions);
     assert_eq!(world.status.phase, Some(Phase::Refused));
 }
@@ -350,14 +344,14 @@ fn paused_leaves_all_as_it_is() {
     let mut world = World::settled(3);
     world.spec.paused = true;
     world.spec.replicas = 5;
-    told(&world.settle(), "rests: spec.paused is true: nothing is changed until it is false");
+    told(&world.settle(), "rests: reconciliation is paused because spec.paused is true");
     assert_eq!(world.status.phase, Some(Phase::Paused));
 }
 
 /// Marks follow the members; most stories are not about them.
 pub(super) fn without_marks(story: Vec<String>) -> Vec<String> {
     let mut kept: Vec<String> = Vec::new();
-    for line in story.into_iter().filter(|line| !line.starts_with("bring up to date: the mark")) {
+    for line in story.into_iter().filter(|line| !line.starts_with("update the mark")) {
         if kept.last() != Some(&line) {
             kept.push(line);
         }

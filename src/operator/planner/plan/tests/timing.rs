@@ -34,7 +34,7 @@ fn rolled(world: &mut World) -> Vec<String> {
     world.assert_at_rest();
     let restarted = story.iter().filter(|line| line.starts_with("stop "));
     restarted
-        .filter_map(|line| Some(line.rsplit_once(" runs with another spec.timing.")?.1.to_owned()))
+        .filter_map(|line| Some(line.rsplit_once(" has an outdated spec.timing.")?.1.to_owned()))
         .collect()
 }
 

@@ -40,7 +40,7 @@ fn a_clock_that_is_off_is_named_with_its_difference() {
     holds(&report, ConditionType::ClockSkew, ConditionStatus::True, ConditionReason::ClocksDiffer);
     assert_eq!(
         message(&report, ConditionType::ClockSkew),
-        "the clock of db-1 is 3 s ahead of that of db-0, the clock of db-1 is 3 s ahead of that of db-2"
+        "the clock of db-1 is 3 s ahead of db-0, the clock of db-1 is 3 s ahead of db-2"
     );
     // It is no reason to call the cluster unready.
     holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
@@ -95,8 +95,9 @@ fn a_network_that_is_too_slow_for_the_timing_is_told_with_what_would_suit() {
     holds(&report, ConditionType::TimingMismatch, ConditionStatus::True, ConditionReason::HeartbeatTooShort);
     assert_eq!(
         message(&report, ConditionType::TimingMismatch),
-        "a round trip between two members takes up to 170 ms, and the heartbeat interval is 100 ms, the election \
-         timeout 1000 ms: spec.timing with heartbeatIntervalMs 200 and electionTimeoutMs 2000 would suit, or mode Auto"
+        "peer round-trip latency is up to 170 ms, too high for a heartbeat interval of 100 ms and an \
+         election timeout of 1000 ms: in spec.timing, set heartbeatIntervalMs 200 and electionTimeoutMs \
+         2000, or mode Auto"
     );
     observed.spec.timing.heartbeat_interval_ms = 200;
     let report = told_of(&observed);

@@ -48,7 +48,8 @@ impl Document {
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         match old {
             Some((held, _)) if held != name => Err(Invalid(vec![format!(
-                "metadata.name is {name}: this folder holds cluster {held}; put that name back, or give another --dir"
+                "metadata.name is {name}: this directory contains cluster {held}; revert the name, or \
+                 use another --dir"
             )])),
             _ => Ok(cluster),
         }

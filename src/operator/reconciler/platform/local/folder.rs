@@ -201,7 +201,7 @@ pub(super) fn free_base_port() -> io::Result<(u16, File)> {
             return Ok((base, claim));
         }
     }
-    Err(io::Error::other(format!("no free block of ports from {FIRST_BASE_PORT} on")))
+    Err(io::Error::other(format!("no free port range at or above {FIRST_BASE_PORT}")))
 }
 
 /// Whether the cluster that last claimed the ports from `base` on is still there. The claim holds its folder.

@@ -60,7 +60,7 @@ impl Local {
         let member = &launch.member;
         self.folder
             .make_disk(member, &launch.mark)
-            .map_err(|error| failed("make the disk of", member, error))?;
+            .map_err(|error| failed("create the data directory of", member, error))?;
         let place = Place {
             data: self.folder.data(&member.to_string()).display().to_string(),
             listen_on: None,
@@ -102,7 +102,7 @@ impl Local {
         let settings = validated.settings.of_discovery(token, size);
         let started =
             made.and_then(|()| self.processes.start(&self.folder, &name, command, &settings, false));
-        started.map_err(|error| PlatformError::new("run the discovery service", error))
+        started.map_err(|error| PlatformError::new("start the discovery service", error))
     }
 
     /// What it holds goes with the next one, or when the cluster is formed.
@@ -114,7 +114,7 @@ impl Local {
         for (member, mark) in &marks.marks {
             self.folder
                 .write_mark(member, mark)
-                .map_err(|error| failed("mark the disk of", member, error))?;
+                .map_err(|error| failed("write the volume metadata of", member, error))?;
         }
         Ok(())
     }
@@ -124,7 +124,7 @@ impl Local {
             RetentionPolicy::Delete => self.folder.delete_disk(member),
             RetentionPolicy::Retain => self.folder.retire_disk(member),
         };
-        released.map_err(|error| failed("release the disk of", member, error))
+        released.map_err(|error| failed("release the data directory of", member, error))
     }
 
     fn make_known(&self, report: &Report) -> Result<(), PlatformError> {
@@ -152,7 +152,7 @@ impl Platform for Local {
         // Processes first: whatever runs then has its disk.
         let processes = self.processes.look(&cluster.name, &self.addressing());
         let disks =
-            self.folder.disks().map_err(|error| PlatformError::new("read the members' folders", error))?;
+            self.folder.disks().map_err(|error| PlatformError::new("read the member directories", error))?;
         let marks =
             disks.iter().filter_map(|(name, disk)| Some((name.clone(), disk.mark.clone()?))).collect();
         let name = cluster.name;
@@ -187,7 +187,7 @@ impl Platform for Local {
         let held =
             |name: &MemberName, mark: &DiskMark| found.iter().any(|(at, held)| at == name && held == mark);
         let drifted = wanted.marks.iter().filter(|(name, mark)| !held(name, mark));
-        drifted.map(|(name, _)| format!("the mark of the disk of {name}")).collect()
+        drifted.map(|(name, _)| format!("the volume metadata of {name}")).collect()
     }
 
     async fn perform(
@@ -213,7 +213,7 @@ impl Platform for Local {
                     .iter()
                     .map(|grant| (&grant.member, self.folder.write_mark(&grant.member, &grant.mark)));
                 written.into_iter().try_for_each(|(member, written)| {
-                    written.map_err(|error| failed("mark the disk of", member, error))
+                    written.map_err(|error| failed("write the volume metadata of", member, error))
                 })
             }
             Step::Stop { member } => {

@@ -82,8 +82,9 @@ impl Processes {
             let processes = self.clone();
             // A thread, for it is nobody's child that the runtime could wait for.
             std::thread::spawn(move || {
-                let detail = over(&process).err().map(|error| format!("it cannot be waited for: {error}"));
-                processes.ended(&name, detail.unwrap_or_else(|| "it ended".to_owned()));
+                let detail =
+                    over(&process).err().map(|error| format!("cannot wait for the process: {error}"));
+                processes.ended(&name, detail.unwrap_or_else(|| "process exited".to_owned()));
             });
         }
         Ok(())
@@ -150,7 +151,7 @@ impl Processes {
             io::Error::new(error.kind(), format!("{program}: {error}"))
         })?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-        let pid = pid.ok_or_else(|| io::Error::other("it ended at once"))?;
+        let pid = pid.ok_or_else(|| io::Error::other("process exited immediately"))?;
         folder::write(&note_path, &note(pid.as_raw_nonzero().get()))?;
         let state = State::Running { pid, since: Instant::now() };
         entries.insert(name.to_owned(), Entry { state, settings: settings.clone(), holds, failures });
@@ -160,12 +161,12 @@ impl Processes {
 
     async fn watch(self, name: String, mut child: Child, log: PathBuf) {
         let detail = match child.wait().await {
-            Ok(status) if status.success() => format!("it ended with {status}"),
+            Ok(status) if status.success() => format!("process ended with {status}"),
             Ok(status) => {
                 let log = fs::read(&log).unwrap_or_default();
-                format!("it ended with {status}{}", last_words(&String::from_utf8_lossy(&log)))
+                format!("process ended with {status}{}", last_words(&String::from_utf8_lossy(&log)))
             }
-            Err(error) => format!("it cannot be waited for: {error}"),
+            Err(error) => format!("cannot wait for the process: {error}"),
         };
         self.ended(&name, detail);
     }
@@ -304,6 +305,6 @@ fn over(process: &OwnedFd) -> Result<(), Errno> {
 /// A process that is gone already needs no signal.
 fn signal(pid: Pid, signal: Signal) {
     if let Err(error) = kill_process(pid, signal) {
-        tracing::debug!(%error, pid = pid.as_raw_nonzero().get(), "signal not delivered");
+        tracing::debug!(%error, pid = pid.as_raw_nonzero().get(), "failed to send signal");
     }
 }

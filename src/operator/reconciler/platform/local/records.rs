@@ -40,7 +40,9 @@ impl Records {
     /// # Errors
     /// When another program has it.
     pub(super) async fn open(members: PathBuf, cluster: &str, addressing: Addressing) -> io::Result<Records> {
-        let at = addressing.name_server().ok_or_else(|| io::Error::other("names are served elsewhere"))?;
+        let at = addressing
+            .name_server()
+            .ok_or_else(|| io::Error::other("the built-in DNS server requires loopback addressing"))?;
         let socket = UdpSocket::bind(at).await?;
         Ok(Records { socket, members, cluster: cluster.to_owned(), addressing })
     }

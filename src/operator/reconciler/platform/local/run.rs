@@ -51,11 +51,9 @@ pub struct Options {
 pub enum Error {
     #[error("{path}: {invalid}")]
     Document { path: String, invalid: Invalid },
-    #[error("{path} is in use by another kvorum-operator: stop that one, or give another --dir")]
+    #[error("{path} is in use by another kvorum-operator: stop it, or use another --dir")]
     InUse { path: String },
-    #[error(
-        "the {ports} on, which this cluster was given, are in use by another cluster: stop that one first"
-    )]
+    #[error("this cluster's {ports} are in use by another cluster: stop that cluster first")]
     PortsInUse { ports: String },
     #[error("{doing}")]
     Io {
@@ -79,7 +77,7 @@ pub async fn run(options: Options) -> Result<(), Error> {
     let mut signals = Signals::new().map_err(io_error("listen for signals"))?;
     let mut screen = Screen::new();
     let (mut document, local) = open(&options)?;
-    let members = local.folder.disks().map_err(io_error("read the members' folders"))?;
+    let members = local.folder.disks().map_err(io_error("read the member directories"))?;
     let (processes, folder) = (local.processes.clone(), &local.folder);
     let names = members.into_keys().map(|member| member.to_string());
     let names = names.chain([discovery_name(&folder.cluster().name)]);
@@ -87,7 +85,7 @@ pub async fn run(options: Options) -> Result<(), Error> {
     let held = local.folder.cluster();
     if held.spec.bootstrap.srv.as_ref().is_some_and(|srv| srv.own.is_some()) {
         let records = Records::open(local.folder.members(), &held.name, local.addressing());
-        tokio::spawn(records.await.map_err(io_error("serve the members' records"))?.serve());
+        tokio::spawn(records.await.map_err(io_error("serve the SRV records"))?.serve());
     }
     let reconciler = Reconciler::new(local, Tenure::Unbounded);
     tell_problem(&mut screen, &document);
@@ -113,7 +111,7 @@ pub async fn run(options: Options) -> Result<(), Error> {
 /// Returns when no member's process is left.
 async fn stop(processes: &Processes, local: &Local, signals: &mut Signals, screen: &mut Screen) {
     screen.clear();
-    let note = "the members are told to stop; to be told again kills them".to_owned();
+    let note = "stopping the members; press Ctrl-C again to kill them".to_owned();
     screen.say(&Event { warning: false, reason: "Stopping".to_owned(), note });
     let leader = local.status.lock().leader.clone();
     let killed = tokio::select! {
@@ -124,8 +122,8 @@ async fn stop(processes: &Processes, local: &Local, signals: &mut Signals, scree
     if killed {
         processes.kill_all().await;
     }
-    let how = if killed { "had to be killed" } else { "have stopped" };
-    let note = format!("all members {how}; their data stay, and the same command goes on with them");
+    let how = if killed { "were killed" } else { "have stopped" };
+    let note = format!("all members {how}; their data is kept, run the same command to resume");
     screen.say(&Event { warning: false, reason: "Stopped".to_owned(), note });
 }
 
@@ -227,7 +225,7 @@ async fn edited(document: &Document) {
 /// The cluster of the folder goes on with the spec that it last accepted, whatever is wrong with
 /// the document now; a new one needs a good document.
 fn open(options: &Options) -> Result<(Document, Local), Error> {
-    let folder = std::path::absolute(&options.folder).map_err(io_error("find the folder"))?;
+    let folder = std::path::absolute(&options.folder).map_err(io_error("resolve the directory"))?;
     let at = folder.display().to_string();
     let mut document = Document::new(&options.document);
     let held = Folder::read(&folder).map_err(io_error(format!("read {at}")))?;
@@ -289,7 +287,7 @@ fn reread(local: &Local, document: &mut Document, screen: &mut Screen) {
         && differs(&cluster, &held)
         && let Err(error) = local.folder.accept(cluster.spec.clone(), asks(&cluster))
     {
-        screen.say(&warning("Failed", format!("write the spec down: {error}")));
+        screen.say(&warning("Failed", format!("cannot save the spec: {error}")));
     }
     tell_problem(screen, document);
 }
@@ -309,7 +307,7 @@ fn asks(document: &KvorumCluster) -> BTreeMap<String, String> {
 
 fn tell_problem(screen: &mut Screen, document: &Document) {
     if let Some(problem) = &document.problem {
-        let note = format!("{} is not followed: {problem}", document.path().display());
+        let note = format!("ignoring changes to {}: {problem}", document.path().display());
         screen.say(&warning("Refused", note));
     }
 }

@@ -116,7 +116,7 @@ fn table(view: &View<'_>, columns: usize) -> Vec<String> {
     lines.extend(hanging("", &headline(name, status), columns));
     lines.extend(rows(name, status, addressing, columns));
     let operation = status.operation.as_ref();
-    let doing = operation.map_or("nothing to do", |operation| match operation.step.starts_with("wait: ") {
+    let doing = operation.map_or("idle", |operation| match operation.step.starts_with("wait: ") {
         true => "waiting",
         false => &operation.step,
     });
@@ -126,7 +126,7 @@ fn table(view: &View<'_>, columns: usize) -> Vec<String> {
     lines.extend(why.into_iter().flat_map(|why| hanging("why    ", why, columns)));
     let until = operation.and_then(|operation| operation.waiting_on.as_ref());
     lines.extend(until.into_iter().flat_map(|until| hanging("until  ", until, columns)));
-    let problem = problem.map(|problem| format!("the document is not followed: {problem}"));
+    let problem = problem.map(|problem| format!("ignoring changes to the manifest: {problem}"));
     lines.extend(problem.into_iter().flat_map(|problem| hanging("!      ", &problem, columns)));
     lines
 }
@@ -134,7 +134,7 @@ fn table(view: &View<'_>, columns: usize) -> Vec<String> {
 fn headline(name: &str, status: &KvorumClusterStatus) -> String {
     let phase = status.phase.map(|phase| format!("{phase:?}")).unwrap_or_default();
     let members = status.ready_members.as_deref().unwrap_or("0/0");
-    let version = status.version.as_ref().map(|version| format!(", version {version}")).unwrap_or_default();
+    let version = status.version.as_ref().map(|version| format!(", etcd API {version}")).unwrap_or_default();
     let id = status.cluster_id.as_ref().map(|id| format!(", cluster {id}")).unwrap_or_default();
     format!("{name}: {phase}, {members} members{version}{id}")
 }
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn the_table_says_what_is_done_and_why() {
         let expected = "
-db: Changing, 3/5 members, version 3.7.3, cluster 9319eea9827e0f3a
+db: Changing, 3/5 members, etcd API 3.7.3, cluster 9319eea9827e0f3a
   MEMBER  ROLE    STATE       HEALTH     CLIENTS
   db-0    Voter   CatchingUp  Unhealthy  127.0.0.1:2379
   db-1    Leader  CatchingUp  Unhealthy  127.0.0.1:2381
