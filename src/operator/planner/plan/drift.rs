@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvorum_api::{MemberRole, OperationKind, RetentionPolicy};
 
 use super::{
-    act, bootstrap, recover, replace,
+    act, adoption, bootstrap, recover, replace,
     roster::{Roster, Seat},
     safety, scale,
 };
@@ -21,7 +21,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String
         return None;
     }
     let step = Step::Apply { surroundings: surroundings(validated, observed), drifted: drifted.to_vec() };
-    let reason = match bootstrap::adopting(observed) {
+    let reason = match adoption::adopting(observed) {
         true => Reason::Adopt { members: observed.disks.len() },
         false => Reason::Drift,
     };

@@ -9,15 +9,16 @@
 //! in the list by its peer URL, a process without a member is found without anybody knowing
 //! which removal it was left from.
 
+mod adoption;
 mod bootstrap;
 mod drift;
-mod evidence;
+mod health;
 mod halt;
 mod hibernate;
 mod quarantine;
 mod recover;
 mod replace;
-mod restore;
+mod restart;
 mod rollout;
 mod roster;
 mod safety;
@@ -27,7 +28,7 @@ use std::time::Duration;
 
 pub(super) use bootstrap::founding;
 pub use drift::surroundings;
-pub(super) use evidence::unreachable_since;
+pub(super) use health::unreachable_since;
 pub(super) use quarantine::{Kept, kept};
 #[doc(hidden)]
 pub use recover::record_guard;
@@ -64,9 +65,9 @@ pub fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> P
         let plan = hibernate::woken(observed, recover::plan(validated, observed));
         return halt::told(validated, observed, plan);
     };
-    let plan = restore::processes(validated, &roster)
-        .or_else(|| restore::quorum(&roster))
-        .or_else(|| restore::leftovers(validated, &roster))
+    let plan = restart::processes(validated, &roster)
+        .or_else(|| restart::quorum(&roster))
+        .or_else(|| restart::leftovers(validated, &roster))
         .or_else(|| replace::plan(validated, &roster))
         .or_else(|| halt::versions(validated, &roster))
         .or_else(|| scale::plan(validated, &roster))
@@ -74,7 +75,7 @@ pub fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> P
         .or_else(|| rollout::plan(validated, &roster))
         .or_else(|| quarantine::plan(validated, &roster))
         .or_else(|| rollout::later(validated, &roster))
-        .unwrap_or_else(|| restore::health(validated, &roster));
+        .unwrap_or_else(|| restart::health(validated, &roster));
     halt::told(validated, observed, plan)
 }
 

@@ -8,7 +8,7 @@
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OnDrain, OperationKind};
 
-use super::evidence::{self, Evidence};
+use super::health::{self, Evidence};
 use super::roster::{Roster, Seat};
 use super::{act, halt, safety, scale, wait};
 use crate::names::MemberName;
@@ -113,7 +113,7 @@ fn is_asked(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
 }
 
 fn why_failed(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Option<Why> {
-    match evidence::of(roster, seat) {
+    match health::of(roster, seat) {
         Evidence::DiskLost { detail } | Evidence::Corrupt { detail } => Some(Why::Fault(detail)),
         Evidence::NodeGone { node } => {
             Some(Why::Fault(format!("its volume is bound to node {node}, which is gone")))
@@ -147,7 +147,7 @@ fn is_of_no_use(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
 /// What is waited for while a member is away, for longer than a restart takes, and has not failed yet.
 pub(super) fn return_of(validated: &Validated, roster: &Roster<'_>) -> Option<WaitingOn> {
     let replaces = validated.spec.replacement.enabled && roster.foreign.is_empty();
-    roster.seats.iter().find_map(|seat| match evidence::of(roster, seat) {
+    roster.seats.iter().find_map(|seat| match health::of(roster, seat) {
         Evidence::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
         _ if !replaces => None,
         Evidence::Unreachable { since } if roster.observed.now.duration_since(since) > RESTARTED_WITHIN => {

@@ -6,14 +6,14 @@
 use kvorum_api::OperationKind;
 
 use super::roster::{Roster, Seat};
-use super::{act, evidence, restore, safety, scale, wait};
+use super::{act, health, restart, safety, scale, wait};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
 pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let mut behind: Vec<_> =
-        behind(validated, roster).filter(|seat| evidence::kept_on(roster, seat).is_none()).collect();
+        behind(validated, roster).filter(|seat| health::kept_on(roster, seat).is_none()).collect();
     // Those that are of no use as they are first, the leader last.
     behind.sort_by_key(|seat| (roster.is_leader(seat.listed.id), seat.healthy(), seat.name.ordinal()));
     let next = *behind.first()?;
@@ -38,7 +38,7 @@ pub(super) fn later(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> 
     if roster.healthy_voters() < roster.voters() {
         return None;
     }
-    let kept_on = |seat| Some((seat, evidence::kept_on(roster, seat)?.to_owned()));
+    let kept_on = |seat| Some((seat, health::kept_on(roster, seat)?.to_owned()));
     let (seat, node) = behind(validated, roster).find_map(kept_on)?;
     let member = seat.name.clone();
     let reason =
@@ -73,5 +73,5 @@ fn last_one_back(validated: &Validated, roster: &Roster<'_>) -> Option<WaitingOn
     if members.is_empty() {
         return None;
     }
-    Some(restore::unhealthy_waits(roster, &members).unwrap_or(WaitingOn::Starting { members }))
+    Some(restart::unhealthy_waits(roster, &members).unwrap_or(WaitingOn::Starting { members }))
 }

@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use kvorum_api::{OnDrain, OperationKind};
 
 use super::roster::{Roster, Seat};
-use super::{act, evidence, replace, safety, wait};
+use super::{act, health, replace, safety, wait};
 use crate::names::MemberName;
 use crate::observed::{Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
@@ -61,8 +61,7 @@ pub(super) fn wanted(validated: &Validated, roster: &Roster<'_>) -> usize {
 pub(super) fn moving<'r, 'o>(validated: &Validated, roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
     let asked = roster.observed.asked_to_move().and_then(|asked| roster.seat(&asked));
     let migrates = validated.spec.replacement.on_drain == OnDrain::Migrate;
-    let driven =
-        |seat: &&Seat<'o>| migrates && seat.healthy() && evidence::driven_from(roster, seat).is_some();
+    let driven = |seat: &&Seat<'o>| migrates && seat.healthy() && health::driven_from(roster, seat).is_some();
     let driven = || roster.voting_seats().find(driven);
     asked.filter(|seat| !seat.listed.learner).or_else(driven)
 }
@@ -75,7 +74,7 @@ fn mistaken_leader<'r, 'o>(roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
 
 fn why_moving(roster: &Roster<'_>, seat: &Seat<'_>) -> Reason {
     let member = seat.name.clone();
-    match evidence::driven_from(roster, seat) {
+    match health::driven_from(roster, seat) {
         Some(node) if roster.observed.asked_to_move().as_ref() != Some(&member) => {
             Reason::NodeDrained { member, node: node.to_owned() }
         }
@@ -109,7 +108,7 @@ fn promote(validated: &Validated, roster: &Roster<'_>, learner: &Seat<'_>) -> Pl
     if let Some(waiting_on) = not_yet(roster, learner) {
         let fields = learner.outdated(&validated.settings);
         // They may be what keeps it, and the others get theirs when it votes.
-        if learner.running() && !fields.is_empty() && evidence::kept_on(roster, learner).is_none() {
+        if learner.running() && !fields.is_empty() && health::kept_on(roster, learner).is_none() {
             let reason = Reason::SettingsDiffer { member: member.clone(), fields };
             return act(
                 Step::Stop { member: member.clone() },

@@ -7,20 +7,18 @@
 //! bound to the very disks that were made for it (`leave`). The cluster counts as formed
 //! when the status, a disk or any member's answer says so, and never again as not formed.
 
-mod disks;
-mod leave;
+mod grant;
 mod refused;
 mod stranded;
-mod way;
+mod attempt;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub(super) use disks::{adoptable, adopting};
-pub(crate) use way::founding;
+pub(crate) use attempt::founding;
 
-use self::disks::foreign_disks;
-use self::way::Beginning;
+use self::attempt::Beginning;
+use super::adoption::{adoptable, foreign_disks};
 use super::{act, drift, safety, wait};
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed, Process, ProcessState, Stand};
@@ -84,10 +82,10 @@ fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan 
         .or_else(|| without_disks(observed, &beginning))
         .or_else(|| stranded::plan(observed, &beginning))
         .or_else(|| obsolete(validated, observed, &beginning))
-        .or_else(|| way::service(validated, observed, &beginning))
+        .or_else(|| attempt::service(validated, observed, &beginning))
         .or_else(|| start(validated, observed, &beginning))
         .or_else(|| surround(validated, observed, drifted))
-        .or_else(|| leave::grant(observed, &beginning))
+        .or_else(|| grant::grant(observed, &beginning))
         .unwrap_or_else(|| {
             let waiting_on = waits_for(observed, &beginning.names);
             let plan = wait(beginning.reason(), Some(waiting_on), Some(OperationKind::Form), None);
@@ -103,7 +101,7 @@ fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan 
 
 /// What no waiting mends, or not soon.
 fn founding_hindered(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
-    let lost = leave::lost(observed, &beginning.names);
+    let lost = grant::lost(observed, &beginning.names);
     if lost.len() >= safety::quorum(beginning.names.len()) {
         let what = "if the data is not needed, delete the KvorumCluster and its volumes, then recreate it";
         let person = Some(WaitingOn::Person { what: what.to_owned() });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionStatus, ConditionType, OperationKind};
 
-use super::way::Beginning;
+use super::attempt::Beginning;
 use crate::names::MemberName;
 use crate::observed::{Answer, Observed, Stand, TokenState, Unborn};
 use crate::plan::{act, wait};

@@ -3,8 +3,8 @@
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 
-use super::leave;
-use super::way::Beginning;
+use super::attempt::Beginning;
+use super::grant;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::plan::{act, wait};
@@ -29,7 +29,7 @@ pub(super) fn plan(observed: &Observed, beginning: &Beginning) -> Option<Plan> {
     // Whoever had leave may have formed the cluster with the others, unless these say that they have not.
     let others = beginning.names.iter().filter(|other| *other != name);
     let silent: Vec<_> = others.filter(|other| observed.unborn(other).is_none()).cloned().collect();
-    if leave::given(observed, name).is_some() && !silent.is_empty() {
+    if grant::given(observed, name).is_some() && !silent.is_empty() {
         return waits(WaitingOn::Starting { members: silent });
     }
     let step = Step::ReleaseDisk { member: name.clone(), policy: RetentionPolicy::Delete };

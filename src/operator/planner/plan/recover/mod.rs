@@ -31,7 +31,7 @@ pub(crate) use self::record::{record, record_change, take_back};
 
 use self::judge::{Fate, Judged, Members, Window};
 use super::safety::quorum;
-use super::{act, halt, restore, wait};
+use super::{act, halt, restart, wait};
 use crate::names::{CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName};
 use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState, Stand};
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
@@ -60,20 +60,20 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
         return all_lost(observed, &members);
     }
     if members.all.is_empty() || forming {
-        return restore::without_list(validated, observed);
+        return restart::without_list(validated, observed);
     }
     if members.majority_may_return() && !members.are_of_earlier_life(observed) {
         return revive(validated, observed, &members);
     }
     // What is on a disk that needs a later release nobody can tell: it may be more than all others hold.
     if observed.too_old().next().is_some() {
-        return restore::without_list(validated, observed);
+        return restart::without_list(validated, observed);
     }
     let Window { half, end } = Window::of(validated, observed);
     let by_hand = validated.spec.recovery.policy == RecoveryPolicy::Manual;
     if by_hand && observed.now >= end {
         // Whoever was begun anew by hand is started like any other.
-        let plan = restore::without_list(validated, observed);
+        let plan = restart::without_list(validated, observed);
         if plan.step != Step::Nothing {
             return plan;
         }
@@ -85,7 +85,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
     }
     if observed.now < end {
         let stage = if holds { RecoveryStage::Holding } else { RecoveryStage::Suspected };
-        let plan = restore::without_list(validated, observed);
+        let plan = restart::without_list(validated, observed);
         return match plan.step {
             Step::Nothing => waits(&members, stage, WaitingOn::Judgement { at: end }, None),
             _ => plan,
@@ -152,7 +152,7 @@ fn revive(validated: &Validated, observed: &Observed, members: &Members<'_>) -> 
             return act(stop, reason, OperationKind::Restore, Some(&name));
         }
     }
-    let plan = restore::without_list(validated, observed);
+    let plan = restart::without_list(validated, observed);
     let lost = members.lost();
     let unknown = members.unknown();
     if plan.step != Step::Nothing || lost.is_empty() || unknown.is_empty() || members.majority_is_there() {
@@ -192,7 +192,7 @@ fn hold(validated: &Validated, observed: &Observed, members: &Members<'_>, from:
         match observed.processes.get(name) {
             Some(process) if process.state.is_stopping() => coming.push(name.clone()),
             None | Some(Process { state: ProcessState::Ended { .. }, .. }) => {
-                let launch = Launch { hold: true, ..restore::resume(validated, observed, name, mark) };
+                let launch = Launch { hold: true, ..restart::resume(validated, observed, name, mark) };
                 return Some(act(Step::Start(launch), reason(), OperationKind::Recover, Some(name)));
             }
             Some(process) if is_in_the_way(process) => {
@@ -375,7 +375,7 @@ fn launch(
         retired: false,
     };
     let alone = vec![(source.to_string(), observed.addressing.peer_url(source))];
-    Some(restore::joining(validated, source, alone, mark))
+    Some(restart::joining(validated, source, alone, mark))
 }
 
 /// A person has given this very cluster up for an empty one.

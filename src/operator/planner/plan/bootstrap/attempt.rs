@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use kvorum_api::{Bootstrap, DiscoveryBootstrap, Founding, Leave, OperationKind, SrvBootstrap};
 
-use super::{founders, leave, refused};
+use super::{founders, grant, refused};
 use crate::names::MemberName;
 use crate::observed::{Observed, ProcessState, Service, Stand, TokenState};
 use crate::plan::{act, safety, wait};
@@ -85,9 +85,9 @@ fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Op
             && !is_of_earlier_attempt(observed, name, attempt)
     };
     let lost = names.iter().find(lost)?;
-    let nobody_had_leave = names.iter().all(|name| leave::given(observed, name).is_none());
+    let nobody_had_leave = names.iter().all(|name| grant::given(observed, name).is_none());
     let nobody_has_formed = names.iter().all(|name| observed.unborn(name).is_some())
-        && leave::lost(observed, names).len() < safety::quorum(names.len());
+        && grant::lost(observed, names).len() < safety::quorum(names.len());
     (nobody_had_leave || nobody_has_formed).then(|| lost.clone())
 }
 
@@ -123,7 +123,7 @@ pub(super) fn service(validated: &Validated, observed: &Observed, beginning: &Be
     let all_know = beginning.names.iter().all(knows);
     let Some(token) = &beginning.own_token else {
         // Nobody had leave before that.
-        let have_met = all_know || beginning.names.iter().any(|name| leave::given(observed, name).is_some());
+        let have_met = all_know || beginning.names.iter().any(|name| grant::given(observed, name).is_some());
         return refused::by_the_registry(observed, beginning).filter(|_| !have_met);
     };
     let reason = beginning.reason();
@@ -184,7 +184,7 @@ pub(crate) fn founding(validated: &Validated, observed: &Observed, plan: &Plan) 
     };
     let goes_on =
         !beginning.names.iter().any(|name| is_of_earlier_attempt(observed, name, beginning.attempt));
-    let given = |name: &MemberName| leave::given(observed, name).filter(|_| goes_on);
+    let given = |name: &MemberName| grant::given(observed, name).filter(|_| goes_on);
     let leave = beginning.names.iter().filter_map(|name| {
         let disk = granted(name).or_else(|| given(name))?;
         Some(Leave { member: name.to_string(), disk })

@@ -7,7 +7,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{OperationKind, RetentionPolicy};
 
-use super::evidence::{self, Evidence};
+use super::health::{self, Evidence};
 use super::roster::{Roster, Seat, outdated};
 use super::{act, drift, halt, replace, rest, safety, wait};
 use crate::names::{MemberName, REPLACE};
@@ -98,7 +98,7 @@ pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Option<Pl
             return None;
         }
         // Nor does one come to run whose disk is on a node that is gone.
-        let node_gone = matches!(evidence::of(roster, seat), Evidence::NodeGone { .. });
+        let node_gone = matches!(health::of(roster, seat), Evidence::NodeGone { .. });
         if node_gone || seat.disk.is_some_and(|disk| disk.is_leaving()) {
             return None;
         }

@@ -7,7 +7,7 @@ use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed};
 
 /// The marks of an earlier cluster of this name whose disks are all there.
-pub(in crate::plan) fn adoptable(observed: &Observed) -> Option<Vec<(&MemberName, &DiskMark)>> {
+pub(super) fn adoptable(observed: &Observed) -> Option<Vec<(&MemberName, &DiskMark)>> {
     let marks: Vec<_> = earlier(observed);
     let (_, first) = marks.first()?;
     let whole = |mark: &DiskMark| {
@@ -56,6 +56,6 @@ fn earlier(observed: &Observed) -> Vec<(&MemberName, &DiskMark)> {
 }
 
 /// Adoption is under way as long as a disk carries the mark of its earlier owner.
-pub(in crate::plan) fn adopting(observed: &Observed) -> bool {
+pub(super) fn adopting(observed: &Observed) -> bool {
     observed.status.cluster_id.is_none() && !earlier(observed).is_empty()
 }

@@ -6,7 +6,7 @@
 
 use kvorum_api::OperationKind;
 
-use super::way::Beginning;
+use super::attempt::Beginning;
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed, Stand};
 use crate::plan::act;
