@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
 use kvorum_core::recovery::Token;
 
@@ -28,6 +29,8 @@ pub struct FirstStart {
     /// Say where the disk stands and take part in nothing, whatever the disk holds.
     pub hold: bool,
     pub recover: Recover,
+    /// `--kvorum-max-feature-level`.
+    pub max_feature_level: FeatureLevel,
     /// How long a discovery service may be away, or SRV records be incomplete, before that is final.
     pub patience: Duration,
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_client::Waiting;
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use tokio::time::{Instant, sleep};
 
-use super::Error;
+use super::error::StartError;
 use super::first_start::{FirstStart, Source};
 use super::handshake::{self, Heard, Hello, Missing, Purpose, Verdict};
 use super::identity::{Document, Formation, Nonce, Plan, Planned, Stage};
@@ -39,7 +40,11 @@ pub(super) enum Founded {
 }
 
 /// Meets the others until the cluster can be formed. May wait for ever; the report says for whom.
-pub(super) async fn found(shared: &Arc<Shared>, first: &FirstStart, roll: &Roll) -> Result<Founded, Error> {
+pub(super) async fn found(
+    shared: &Arc<Shared>,
+    first: &FirstStart,
+    roll: &Roll,
+) -> Result<Founded, StartError> {
     let (plan, me) = (roll.plan(), roll.me());
     take_up(shared, first, roll, &plan, me)?;
     let mut log = Waits::new("founding waits for other members");
@@ -48,7 +53,10 @@ pub(super) async fn found(shared: &Arc<Shared>, first: &FirstStart, roll: &Roll)
         let before = shared.document();
         let heard = round(shared, &plan, me).await?;
         let Some(mine) = shared.document() else {
-            return Err(Error::Refused("the member's own document is gone".to_owned()));
+            return Err(StartError::Refused(
+                ReasonCode::DataCorrupt,
+                "the member's own document is gone".to_owned(),
+            ));
         };
         let lacks_leave = first.needs_leave(mine.nonce).filter(|_| !shared.is_granted());
         match (handshake::judge(&mine, &plan, &heard), lacks_leave) {
@@ -67,10 +75,12 @@ pub(super) async fn found(shared: &Arc<Shared>, first: &FirstStart, roll: &Roll)
                 continue;
             }
             (Verdict::Join { cluster, epoch, me }, _) => return Ok(Founded::Invited { cluster, epoch, me }),
-            (Verdict::Refuse(why), _) => return Err(Error::Refused(why)),
+            (Verdict::DuplicateName(why), _) => {
+                return Err(StartError::Refused(ReasonCode::DuplicateName, why));
+            }
             (Verdict::StayOut(missing), _) => {
                 let reason = "an empty disk founds no second cluster";
-                log.tell(shared, ServerState::Safe, reason, waiting(&missing, &plan, &roll.cluster));
+                log.report_rejected(shared, reason, waiting(&missing, &plan, &roll.cluster));
                 pause = PAUSE_MAX;
             }
             (Verdict::Wait(missing), _) => {
@@ -86,7 +96,13 @@ pub(super) async fn found(shared: &Arc<Shared>, first: &FirstStart, roll: &Roll)
 }
 
 /// What an earlier start of this disk has noted counts where it had the same plan; else founding begins anew.
-fn take_up(shared: &Shared, first: &FirstStart, roll: &Roll, plan: &Plan, me: MemberId) -> Result<(), Error> {
+fn take_up(
+    shared: &Shared,
+    first: &FirstStart,
+    roll: &Roll,
+    plan: &Plan,
+    me: MemberId,
+) -> Result<(), StartError> {
     let name = &roll.name;
     // Records may have led to the address of another member before, and nobody has formed with this disk.
     let may_differ = matches!(first.source, Source::Srv(_)) && !shared.has_met_all(plan);
@@ -98,7 +114,7 @@ fn take_up(shared: &Shared, first: &FirstStart, roll: &Roll, plan: &Plan, me: Me
                 shared.update(|mine| ((), mine.and_then(|mine| mine.renamed(name))))?;
                 return Ok(());
             }
-            return Err(Error::Refused(format!(
+            return Err(StartError::invalid_config(format!(
                 "the data folder belongs to member {folder}, but {name:?} is member {me} by its peer URLs"
             )));
         }
@@ -115,7 +131,7 @@ fn take_up(shared: &Shared, first: &FirstStart, roll: &Roll, plan: &Plan, me: Me
 
 /// The member belongs to the cluster of this formation from here on, whatever happens; unless its document is
 /// no longer the one that was judged: then nothing is done (false).
-fn form(shared: &Shared, judged: &Document, formation: &Formation) -> Result<bool, Error> {
+fn form(shared: &Shared, judged: &Document, formation: &Formation) -> Result<bool, StartError> {
     shared.own_log(judged.owner())?;
     let formed = shared.update(|document| match document {
         Some(document) if document == judged => (true, Some(document.formed(formation))),
@@ -125,7 +141,7 @@ fn form(shared: &Shared, judged: &Document, formation: &Formation) -> Result<boo
 }
 
 /// The member that joins belongs to its cluster from here on, whatever happens.
-pub(super) fn settle(shared: &Shared) -> Result<(), Error> {
+pub(super) fn settle(shared: &Shared) -> Result<(), StartError> {
     if let Some(document) = shared.document() {
         shared.own_log(document.owner())?;
     }
@@ -134,7 +150,11 @@ pub(super) fn settle(shared: &Shared) -> Result<(), Error> {
 }
 
 /// Says hello to everybody once, and notes whom it met.
-async fn round(shared: &Arc<Shared>, plan: &Plan, me: MemberId) -> Result<BTreeMap<MemberId, Heard>, Error> {
+async fn round(
+    shared: &Arc<Shared>,
+    plan: &Plan,
+    me: MemberId,
+) -> Result<BTreeMap<MemberId, Heard>, StartError> {
     let Some(mine) = shared.document() else { return Ok(BTreeMap::new()) };
     let own_urls = plan.members.iter().find(|member| member.id == me);
     let own_urls: Vec<String> =
@@ -179,7 +199,7 @@ pub(super) async fn check_own_urls(
     shared: &Arc<Shared>,
     first: &FirstStart,
     cluster: &InitialCluster,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     let listed = cluster.urls_of(&first.name).unwrap_or_default();
     let until = Instant::now() + RESOLVE_WITHIN;
     loop {
@@ -194,7 +214,7 @@ pub(super) async fn check_own_urls(
             Err(unresolved) => unresolved,
         };
         return match first.own_urls_differ(cluster, &resolution) {
-            Some(text) => Err(Error::Refused(text)),
+            Some(text) => Err(StartError::invalid_config(text)),
             None => Ok(()),
         };
     }
@@ -228,6 +248,16 @@ impl Waits {
 
     pub(super) fn tell(&mut self, shared: &Shared, state: ServerState, reason: &str, waiting: Vec<Waiting>) {
         shared.set_report(state, reason, waiting);
+        self.log(shared, state);
+    }
+
+    /// Reports that the peers reject this data directory.
+    pub(super) fn report_rejected(&mut self, shared: &Shared, reason: &str, peers: Vec<Waiting>) {
+        shared.set_failed(ServerState::Safe, ReasonCode::DataLost, reason, peers);
+        self.log(shared, ServerState::Safe);
+    }
+
+    fn log(&mut self, shared: &Shared, state: ServerState) {
         let summary = shared.own_report().summary();
         let quiet = state == ServerState::Starting && self.since.elapsed() < QUIET;
         if summary != self.said && !quiet {

@@ -121,8 +121,8 @@ pub(super) enum Verdict {
         epoch: Epoch,
         me: MemberId,
     },
-    /// No waiting brings these members to a cluster; what would be right.
-    Refuse(String),
+    /// Two members have the same name. The message says which.
+    DuplicateName(String),
     /// Nothing may be founded; who says so, and why.
     StayOut(Vec<Missing>),
     Wait(Vec<Missing>),
@@ -308,7 +308,7 @@ pub(super) fn judge(mine: &Document, plan: &Plan, heard: &BTreeMap<MemberId, Hea
         }
     }
     if let Some(why) = same_name(mine, plan, heard) {
-        return Verdict::Refuse(why);
+        return Verdict::DuplicateName(why);
     }
     let everybody: Vec<MemberId> = plan.members.iter().map(|member| member.id).collect();
     let missing: Vec<(Missing, bool)> = plan

@@ -28,8 +28,8 @@ pub struct Identity {
 #[serde(into = "String", try_from = "String")]
 pub(super) struct Nonce(pub u64);
 
-/// The oldest release that understands what this one writes. A later format is to be told here, and in a document that
-/// is there already when the first of it is written, not before: until then a roll can be taken back.
+/// The oldest release that can read a new data directory. Raft raises the stored value before it writes anything
+/// of a higher feature level.
 const READABLE_SINCE: Release = Release { major: 0, minor: 1 };
 
 /// All that is read of `member/identity.json` before it is known that this release understands the rest.

@@ -11,11 +11,12 @@ use http::Method;
 use kvorum_client::Waiting;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use tokio::time::sleep;
 
-use super::Error;
+use super::error::StartError;
 use super::first_start::FirstStart;
 use super::found::{Waits, say_hello, settle};
 use super::handshake::{self, Heard, Hello, Missing, Purpose, Verdict};
@@ -42,13 +43,17 @@ pub(super) async fn join_invited(
     cluster: ClusterId,
     epoch: Epoch,
     me: MemberId,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     begin(shared, roll, cluster, epoch, me)?;
     be_noted(shared, roll).await
 }
 
 /// Joins by `existing`: from an empty disk, or going on with what an earlier start found out.
-pub(super) async fn join(shared: &Arc<Shared>, roll: &Roll, resume: Option<Document>) -> Result<(), Error> {
+pub(super) async fn join(
+    shared: &Arc<Shared>,
+    roll: &Roll,
+    resume: Option<Document>,
+) -> Result<(), StartError> {
     if resume.is_none_or(|document| document.stage != Stage::Joining) {
         let (running, me) = find_place(shared, roll).await?;
         begin(shared, roll, running.cluster, running.epoch, me)?;
@@ -58,7 +63,11 @@ pub(super) async fn join(shared: &Arc<Shared>, roll: &Roll, resume: Option<Docum
 
 /// Returns once a running cluster that the flags lead to does not list the founder that this disk was to be by
 /// `begun`: then what was half done counts for nothing, and that is the cluster to join.
-pub(super) async fn elsewhere(shared: &Arc<Shared>, first: &FirstStart, begun: &Roll) -> Result<Roll, Error> {
+pub(super) async fn elsewhere(
+    shared: &Arc<Shared>,
+    first: &FirstStart,
+    begun: &Roll,
+) -> Result<Roll, StartError> {
     let (cluster, me) = (begun.plan().cluster(), begun.me());
     let roll = roll::call(shared, first).await?;
     loop {
@@ -71,17 +80,23 @@ pub(super) async fn elsewhere(shared: &Arc<Shared>, first: &FirstStart, begun: &
     }
 }
 
-fn begin(shared: &Shared, roll: &Roll, cluster: ClusterId, epoch: Epoch, me: MemberId) -> Result<(), Error> {
+fn begin(
+    shared: &Shared,
+    roll: &Roll,
+    cluster: ClusterId,
+    epoch: Epoch,
+    me: MemberId,
+) -> Result<(), StartError> {
     let document = Document::joining(cluster, epoch, me, roll.name.clone(), Nonce(rand::random()));
     shared.update(|_| ((), Some(document)))?;
     Ok(())
 }
 
 /// Waits until a listed peer tells the member list, and finds this member in it by its URLs.
-async fn find_place(shared: &Arc<Shared>, roll: &Roll) -> Result<(Running, MemberId), Error> {
+async fn find_place(shared: &Arc<Shared>, roll: &Roll) -> Result<(Running, MemberId), StartError> {
     if roll.cluster.len() < 2 {
         let text = "cannot fetch cluster info from peer urls: --initial-cluster lists no other member";
-        return Err(Error::Refused(text.to_owned()));
+        return Err(StartError::invalid_config(text.to_owned()));
     }
     let mut log = Waits::new("joining waits for the cluster");
     loop {
@@ -177,13 +192,13 @@ fn added_here(roll: &Roll, running: &Running) -> Option<MemberId> {
 }
 
 /// etcd's comparison of `--initial-cluster` with the list: as many members, each found by its URLs.
-async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Result<MemberId, Error> {
+async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Result<MemberId, StartError> {
     let listed = &roll.cluster;
     let shown: Vec<String> =
         running.members.iter().map(|member| format!("{} {:?}", member.id, member.peer_urls)).collect();
     let refused = |why: &str| {
         let cluster = running.cluster;
-        Error::Refused(format!(
+        StartError::invalid_config(format!(
             "error validating peerURLs {{ClusterID:{cluster} Members:[{}]}}: {why}",
             shown.join(", ")
         ))
@@ -217,7 +232,7 @@ async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Resul
 }
 
 /// Tells the cluster's members that this disk is the one, until enough of them have noted it.
-async fn be_noted(shared: &Arc<Shared>, roll: &Roll) -> Result<(), Error> {
+async fn be_noted(shared: &Arc<Shared>, roll: &Roll) -> Result<(), StartError> {
     let mut log = Waits::new("joining waits for the cluster's members");
     loop {
         match ask_anyone(shared, roll).await {
@@ -239,7 +254,7 @@ async fn be_noted_once(
     shared: &Arc<Shared>,
     running: &Running,
     log: &mut Waits,
-) -> Result<Option<()>, Error> {
+) -> Result<Option<()>, StartError> {
     let Some(mine) = shared.document() else { return Ok(None) };
     let others: Vec<&Member> = running.members.iter().filter(|member| member.id != mine.me).collect();
     let ask = |member: &&Member| {
@@ -264,10 +279,10 @@ async fn be_noted_once(
             settle(shared)?;
             return Ok(Some(()));
         }
-        Verdict::Refuse(why) => return Err(Error::Refused(why)),
+        Verdict::DuplicateName(why) => return Err(StartError::Refused(ReasonCode::DuplicateName, why)),
         Verdict::StayOut(missing) => {
             let reason = "the cluster does not take this disk";
-            log.tell(shared, ServerState::Safe, reason, waiting(&missing, &running.members));
+            log.report_rejected(shared, reason, waiting(&missing, &running.members));
         }
         Verdict::Wait(missing) => {
             let reason = "waits until a majority of the cluster's voters has noted it";

@@ -7,6 +7,7 @@
 
 mod begin;
 pub mod discovery;
+mod error;
 mod facts;
 mod first_start;
 mod found;
@@ -31,6 +32,8 @@ use std::time::Duration;
 use axum::Router;
 
 use begin::{Begin, begin};
+use error::StartError;
+pub use error::{DiskError, Error};
 pub use first_start::{ClusterState, FirstStart, Recover, Source};
 use found::Founded;
 pub use identity::Identity;
@@ -39,40 +42,34 @@ pub use offline::{Offline, OfflineError};
 use recover::Copies;
 pub use report::Standing;
 use roll::Roll;
+pub use shared::Running;
 use shared::Shared;
-pub use shared::{DiskError, Running};
 pub use srv::SrvSource;
 
 use kvorum_client::{MemberState, Names, ServerState};
+use kvorum_core::feature::MemberLevels;
+use kvorum_core::reason::ReasonCode;
+use kvorum_raft::FeatureLevels;
 use kvorum_storage::DataDir;
 use kvorum_telemetry::health::Facts;
+use parking_lot::Mutex;
 
 /// The data from before a recovery go at the first start that is so long after it.
 const COPY_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
-
-/// Why a member cannot come to a cluster by waiting.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The flags do not fit together or do not fit the cluster; in etcd's words where it has some.
-    #[error("{0}")]
-    Refused(String),
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    #[error("beginning anew: {0}")]
-    Recovery(io::Error),
-}
 
 /// A member on its way into a cluster, and what it tells others meanwhile and afterwards.
 pub struct Founding {
     shared: Arc<Shared>,
     first: FirstStart,
+    /// The code of the last [`Error::Refused`] from [`Founding::identity`].
+    refusal_code: Mutex<Option<ReasonCode>>,
 }
 
 impl Founding {
     /// Reads who this member is. Nothing is decided yet; the routes answer from now on.
     pub fn new(first: FirstStart, data: &DataDir, names: Names) -> Result<Founding, Error> {
         let shared = Shared::open(data, names)?.told(&first);
-        Ok(Founding { shared: Arc::new(shared), first })
+        Ok(Founding { shared: Arc::new(shared), first, refusal_code: Mutex::default() })
     }
 
     /// Finds out who this member is, and in which cluster; durable when it returns. Waits as long as it takes,
@@ -81,14 +78,25 @@ impl Founding {
     /// # Errors
     /// [`Error::Refused`] for mistakes that no waiting mends, [`Error::Disk`], [`Error::Recovery`].
     pub async fn identity(&self) -> Result<Identity, Error> {
-        // A crash loop would tell nobody that a later release has to be brought back.
-        if let Some(reason) = self.shared.is_beyond_us() {
-            self.stay_refused(&reason).await;
-            return Err(Error::Refused(reason));
+        let identity = self.establish_identity().await;
+        if let Err(StartError::Refused(code, _)) = &identity {
+            *self.refusal_code.lock() = Some(*code);
+        }
+        identity.map_err(Error::from)
+    }
+
+    async fn establish_identity(&self) -> Result<Identity, StartError> {
+        if self.shared.check_release().is_err() {
+            self.refuse_newer_data().await;
         }
         let document = self.shared.document();
         let owner = self.shared.owner()?;
-        match begin(document.as_ref(), owner.as_ref(), self.first.state) {
+        let action = begin(document.as_ref(), owner.as_ref(), self.first.state);
+        // An ordinary restart changes no file before Raft has read the data, so it needs no scan of its own.
+        if !matches!(action, Begin::Start(_)) {
+            self.refuse_newer_data().await;
+        }
+        match action {
             Begin::Start(_) => {
                 let name = document.as_ref().map(|document| &document.name);
                 if let Some(reason) = name.and_then(|name| self.first.is_of_another(name)) {
@@ -98,15 +106,14 @@ impl Founding {
                     tracing::warn!("discovery flags are ignored since the member has already started");
                 }
                 self.recover().await?;
-                if let Err(error) = self.shared.original().drop_copy_after(COPY_KEPT_FOR) {
-                    tracing::warn!(%error, "the copy from before a recovery could not be removed");
-                }
+                self.remove_expired_backup().await;
             }
             Begin::StayOut(reason) => self.stay_out(&reason).await,
             Begin::Found | Begin::Finish { .. } | Begin::Join(_)
                 if matches!(self.first.recover, Recover::With(_)) =>
             {
-                self.stay_refused("a recovery token is given, but no member has started on this disk").await;
+                let reason = "a recovery token is given, but no member has started on this disk";
+                self.refuse(ReasonCode::InvalidConfiguration, reason).await;
             }
             Begin::Found => {
                 let mut roll = roll::call(&self.shared, &self.first).await?;
@@ -137,55 +144,75 @@ impl Founding {
             }
         }
         let settled = self.shared.document().and_then(|document| document.identity());
-        settled.ok_or_else(|| Error::Refused("the way into the cluster ended without an identity".to_owned()))
+        settled.ok_or_else(|| {
+            StartError::Refused(
+                ReasonCode::DataCorrupt,
+                "the way into the cluster ended without an identity".to_owned(),
+            )
+        })
     }
 
-    async fn enter(&self, founded: Founded, roll: &Roll) -> Result<(), Error> {
+    async fn enter(&self, founded: Founded, roll: &Roll) -> Result<(), StartError> {
         let Founded::Invited { cluster, epoch, me } = founded else { return Ok(()) };
         tracing::info!(cluster_id = %cluster, local_member_id = %me, "a running cluster expects this member");
         join::join_invited(&self.shared, roll, cluster, epoch, me).await
     }
 
-    /// Begins the cluster anew where flags or an earlier start ask for it. A token for another disk, or for what
-    /// this one was, and a log that is damaged, must not look like a member that crashes. A disk that is full or
-    /// cannot be reached is mended from outside: the member ends with what failed, and its next start goes on.
-    async fn recover(&self) -> Result<(), Error> {
+    /// Runs the quorum-loss recovery that the flags request or that an earlier start left unfinished.
+    ///
+    /// After a wrong token or a corrupt WAL the member stays up to report it. After an I/O error, such as a full
+    /// volume, it exits, and the next start resumes the recovery.
+    async fn recover(&self) -> Result<(), StartError> {
         let (shared, recover) = (self.shared.clone(), self.first.recover.clone());
         let recovered = tokio::task::spawn_blocking(move || {
             recover::carry_out(&shared, &recover, Copies::WhereThereIsRoom)
         })
         .await;
-        match recovered.unwrap_or_else(|error| Err(Error::Recovery(io::Error::other(error)))) {
-            Err(Error::Refused(reason)) => {
-                self.stay_refused(&reason).await;
-                Err(Error::Refused(reason))
-            }
-            Err(Error::Recovery(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                let error = Error::Recovery(error);
-                self.stay_out(&error.to_string()).await;
-                Err(error)
+        match recovered.unwrap_or_else(|error| Err(StartError::Recovery(io::Error::other(error)))) {
+            Err(StartError::Refused(code, reason)) => self.refuse(code, &reason).await,
+            Err(StartError::Recovery(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                self.quarantine(&Error::Recovery(error).to_string()).await
             }
             recovered => recovered,
         }
     }
 
+    async fn remove_expired_backup(&self) {
+        if !self.shared.has_backup() {
+            return;
+        }
+        self.refuse_newer_data().await;
+        if let Err(error) = self.shared.original().drop_copy_after(COPY_KEPT_FOR) {
+            tracing::warn!(%error, "the copy from before a recovery could not be removed");
+        }
+    }
+
+    /// Never returns if a later release wrote the data. The member stays up, because a crash loop would hide
+    /// which release it needs.
+    async fn refuse_newer_data(&self) {
+        let shared = self.shared.clone();
+        let checked = tokio::task::spawn_blocking(move || shared.check_formats()).await;
+        if let Ok(Err(StartError::Refused(code, reason))) = checked {
+            self.report_refusal(code, &reason).await;
+        }
+    }
+
+    /// Reads the position of the data directory for the report. Never returns if a later release wrote the data.
     async fn look_at_disk(&self) {
+        self.refuse_newer_data().await;
         let shared = self.shared.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || shared.look_at_disk()).await {
             tracing::error!(%error, "the disk cannot be looked at");
         }
     }
 
-    /// Whether the member is told to hold: to say where its disk stands, and nothing else.
+    /// Returns whether `--kvorum-hold` is set.
     pub fn is_held(&self) -> bool {
         self.first.hold
     }
 
-    /// Holds the member in state hold, or refused where its disk is beyond this release; never returns.
+    /// Keeps the member in state `hold`, or in `refused` if a later release wrote its data. Never returns.
     pub async fn stay_held(&self) {
-        if let Some(reason) = self.shared.is_beyond_us() {
-            self.stay_refused(&reason).await;
-        }
         self.look_at_disk().await;
         let reason = "told to hold by --kvorum-hold; it ends by a start without it";
         self.shared.set_report(ServerState::Hold, reason, Vec::new());
@@ -193,25 +220,48 @@ impl Founding {
         std::future::pending::<()>().await;
     }
 
-    /// Holds the member in state refused for this reason; never returns.
+    /// Keeps the member in state `refused`, with the reason code of the error from [`Founding::identity`].
+    /// Never returns.
     pub async fn stay_refused(&self, reason: &str) {
-        self.look_at_disk().await;
-        self.shared.set_report(ServerState::Refused, reason, Vec::new());
-        tracing::error!(state = ServerState::Refused.as_str(), reason, "the member cannot come to a cluster");
-        std::future::pending::<()>().await;
+        let code = self.refusal_code.lock().unwrap_or(ReasonCode::InvalidConfiguration);
+        self.refuse(code, reason).await
     }
 
-    /// Holds the member in state safe for this reason; never returns.
-    pub async fn stay_out(&self, reason: &str) {
+    async fn refuse(&self, code: ReasonCode, reason: &str) -> ! {
         self.look_at_disk().await;
-        self.shared.set_report(ServerState::Safe, reason, Vec::new());
+        self.report_refusal(code, reason).await
+    }
+
+    async fn report_refusal(&self, code: ReasonCode, reason: &str) -> ! {
+        self.shared.set_failed(ServerState::Refused, code, reason, Vec::new());
+        tracing::error!(state = ServerState::Refused.as_str(), reason_code = %code, reason, "the member cannot come to a cluster");
+        std::future::pending().await
+    }
+
+    /// Keeps the member in state `safe`, or in `refused` if a later release wrote its data. Never returns.
+    pub async fn stay_out(&self, reason: &str) {
+        self.quarantine(reason).await
+    }
+
+    async fn quarantine(&self, reason: &str) -> ! {
+        self.look_at_disk().await;
+        self.shared.set_failed(ServerState::Safe, ReasonCode::DataCorrupt, reason, Vec::new());
         tracing::error!(
             state = ServerState::Safe.as_str(),
+            reason_code = %ReasonCode::DataCorrupt,
             reason,
             "the disk cannot be trusted: while the others serve, remove this member and add it again with an empty disk; \
              where they do not, kvorumctl recover tells what can be read of it"
         );
-        std::future::pending::<()>().await;
+        std::future::pending().await
+    }
+
+    /// Returns the levels that Raft starts with, and the hook that raises `readableSince` in `identity.json`.
+    #[doc(hidden)]
+    pub fn feature_levels(&self) -> FeatureLevels {
+        let MemberLevels { stored, allowed, .. } = self.shared.levels();
+        let shared = self.shared.clone();
+        FeatureLevels { stored, allowed, store: Arc::new(move |level| shared.store_level(level)) }
     }
 
     /// Has the data on this disk never be served again, durably, once the member that runs on them is gone.

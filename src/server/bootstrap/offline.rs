@@ -7,7 +7,7 @@ use kvorum_client::Names;
 use kvorum_core::recovery::{Epoch, Position, Token};
 use kvorum_storage::{DataDir, OpenError};
 
-use super::Error;
+use super::error::Error;
 use super::first_start::Recover;
 use super::recover::{self, Copies};
 use super::shared::Shared;
@@ -27,10 +27,8 @@ impl Offline {
     pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Offline, OfflineError> {
         let data = DataDir::open(data_dir, wal_dir)?;
         let shared = Shared::open(&data, Names::default()).map_err(Error::from)?;
-        match shared.is_beyond_us() {
-            None => Ok(Offline { shared, _data: data }),
-            Some(reason) => Err(Error::Refused(reason).into()),
-        }
+        shared.check_formats().map_err(Error::from)?;
+        Ok(Offline { shared, _data: data })
     }
 
     /// Where the disk stands. What keeps a member from starting on it is told as what is wrong with the disk.
@@ -66,7 +64,8 @@ impl Offline {
     /// [`Error::Refused`] when the token was made for another disk or another state of this one.
     pub fn begin_anew(&self, token: &Token) -> Result<(), Error> {
         match self.shared.unfit() {
-            None => recover::carry_out(&self.shared, &Recover::With(token.clone()), Copies::No),
+            None => recover::carry_out(&self.shared, &Recover::With(token.clone()), Copies::No)
+                .map_err(Error::from),
             Some(reason) => Err(Error::Refused(reason)),
         }
     }

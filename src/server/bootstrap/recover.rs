@@ -7,10 +7,11 @@
 //! epoch, its old peers refuse it, and every start, with whatever flags, first finishes what was begun; but for a token
 //! of a later epoch, which takes the disk as it is. Of a damaged one the log is what can be read of it.
 
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{PlanId, Position, Token};
 use kvorum_raft::Anew;
 
-use super::Error;
+use super::error::StartError;
 use super::first_start::Recover;
 use super::identity::{Document, Pending};
 use super::shared::Shared;
@@ -108,8 +109,11 @@ pub(super) enum Copies {
 /// Does what flags and disk ask for. Reads and writes the disk; returns when all of it is durable.
 ///
 /// # Errors
-/// [`Error::Refused`] when the token is not for this disk; nothing has changed then.
-pub(super) fn carry_out(shared: &Shared, recover: &Recover, copies: Copies) -> Result<(), Error> {
+/// [`StartError::Refused`] if the token does not match or a later release wrote the data. No file is changed then.
+pub(super) fn carry_out(shared: &Shared, recover: &Recover, copies: Copies) -> Result<(), StartError> {
+    if shared.document().is_some_and(|document| order(&document, recover) != Order::Nothing) {
+        shared.check_formats()?;
+    }
     loop {
         let Some(document) = shared.document() else { return Ok(()) };
         match order(&document, recover) {
@@ -123,21 +127,31 @@ pub(super) fn carry_out(shared: &Shared, recover: &Recover, copies: Copies) -> R
                     "the cluster begins anew on this disk alone: all its members but this one are removed");
             }
             Order::With(token) => {
-                let pending = prepare(&document, &shared.look_at_disk(), &token).map_err(Error::Refused)?;
+                let position = shared.look_at_disk();
+                let code = if position.is_whole() {
+                    ReasonCode::InvalidConfiguration
+                } else {
+                    ReasonCode::DataCorrupt
+                };
+                let pending = prepare(&document, &position, &token)
+                    .map_err(|message| StartError::Refused(code, message))?;
                 copy(shared, &pending, copies);
                 replace(shared, begun(document, pending, false))?;
             }
             Order::Force => {
                 let position = shared.look_at_disk();
                 if !position.is_whole() {
-                    return Err(Error::Refused(format!(
-                        "--force-new-cluster: the disk is damaged: {}; `kvorumctl recover` tells what can be read of it, \
+                    return Err(StartError::Refused(
+                        ReasonCode::DataCorrupt,
+                        format!(
+                            "--force-new-cluster: the disk is damaged: {}; `kvorumctl recover` tells what can be read of it, \
                          and begins anew from that",
-                        position.checksum
-                    )));
+                            position.checksum
+                        ),
+                    ));
                 }
                 let token = forced(&document, &position, random_plan()?);
-                let pending = prepare(&document, &position, &token).map_err(Error::Refused)?;
+                let pending = prepare(&document, &position, &token).map_err(StartError::invalid_config)?;
                 copy(shared, &pending, copies);
                 replace(shared, begun(document, pending, true))?;
             }
@@ -163,19 +177,21 @@ fn copy(shared: &Shared, pending: &Pending, copies: Copies) {
     }
 }
 
-fn replace(shared: &Shared, document: Document) -> Result<(), Error> {
+fn replace(shared: &Shared, document: Document) -> Result<(), StartError> {
     shared.update(|_| ((), Some(document)))?;
     Ok(())
 }
 
-fn operate(shared: &Shared, pending: &Pending) -> Result<(), Error> {
+fn operate(shared: &Shared, pending: &Pending) -> Result<(), StartError> {
     let Token { member, last, bump, .. } = pending.token;
     let anew = Anew { me: member, last, term: pending.term, bump };
-    shared.begin_anew(&anew).map_err(Error::Recovery)
+    shared.begin_anew(&anew).map_err(StartError::Recovery)
 }
 
-fn random_plan() -> Result<PlanId, Error> {
-    format!("forced{:08x}", rand::random::<u32>()).parse().map_err(|error| Error::Refused(format!("{error}")))
+fn random_plan() -> Result<PlanId, StartError> {
+    format!("forced{:08x}", rand::random::<u32>())
+        .parse()
+        .map_err(|error| StartError::invalid_config(format!("{error}")))
 }
 
 #[cfg(test)]

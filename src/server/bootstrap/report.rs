@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 pub(super) use kvorum_client::ServerState;
 use kvorum_client::{Compared, Link, MemberState, Waiting};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::MemberId;
@@ -21,6 +22,8 @@ pub struct Standing {
     /// As [`MemberState::unsafe_no_fsync`].
     pub unsafe_no_fsync: bool,
     pub compared: Option<Compared>,
+    /// The cluster's feature level, as far as this member has applied the log.
+    pub feature_level: FeatureLevel,
 }
 
 impl Standing {
@@ -47,6 +50,7 @@ pub(super) fn running(
         links: standing.links.clone(),
         managed_membership: standing.managed_membership,
         unsafe_no_fsync: standing.unsafe_no_fsync,
+        feature_level: Some(standing.feature_level),
         compared: standing.compared.clone(),
         ..MemberState::starting("")
     };

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use kvorum_core::types::MemberId;
 
+use super::error::StartError;
 use super::first_start::{ClusterState, FirstStart, Source};
 use super::identity::{Document, Plan, Stage};
 use super::initial_cluster::InitialCluster;
 use super::shared::Shared;
-use super::{Error, discovery, found, ids, srv};
+use super::{discovery, found, ids, srv};
 
 /// The members that a source lists, with the token that goes into their IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,19 +49,19 @@ impl Roll {
 /// Calls the roll. May wait for ever for members that register; the report says so.
 ///
 /// # Errors
-/// [`Error::Refused`] for what no waiting mends.
-pub(super) async fn call(shared: &Arc<Shared>, first: &FirstStart) -> Result<Roll, Error> {
+/// [`StartError::Refused`] for what no waiting mends.
+pub(super) async fn call(shared: &Arc<Shared>, first: &FirstStart) -> Result<Roll, StartError> {
     let document = shared.document();
     match &first.source {
         Source::Listed(_) => {
-            let cluster = first.members().map_err(Error::Refused)?;
+            let cluster = first.members().map_err(StartError::invalid_config)?;
             if first.state == ClusterState::New {
                 found::check_own_urls(shared, first, &cluster).await?;
             }
             Ok(Roll { name: first.name.clone(), cluster, token: first.token.clone() })
         }
         Source::Srv(source) => srv::look_up(shared, first, source).await,
-        _ if first.state == ClusterState::Existing => Err(Error::Refused(
+        _ if first.state == ClusterState::Existing => Err(StartError::invalid_config(
             "discovery URL should not be set when joining existing initial cluster".to_owned(),
         )),
         Source::DiscoveryV2 { url, proxy } => {
@@ -69,7 +70,7 @@ pub(super) async fn call(shared: &Arc<Shared>, first: &FirstStart) -> Result<Rol
                 Some(roll) => Ok(roll),
                 None => {
                     let registry = discovery::RegistryV2::new(&shared.http, url, proxy.as_ref())
-                        .map_err(Error::Refused)?;
+                        .map_err(StartError::invalid_config)?;
                     discovery::join(shared, first, token, &registry).await
                 }
             }
@@ -77,8 +78,8 @@ pub(super) async fn call(shared: &Arc<Shared>, first: &FirstStart) -> Result<Rol
         Source::DiscoveryV3(service) => match kept(first, &service.token, document.as_ref()) {
             Some(roll) => Ok(roll),
             None => {
-                let registry =
-                    discovery::RegistryV3::new(service, shared.http.names()).map_err(Error::Refused)?;
+                let registry = discovery::RegistryV3::new(service, shared.http.names())
+                    .map_err(StartError::invalid_config)?;
                 discovery::join(shared, first, &service.token, &registry).await
             }
         },

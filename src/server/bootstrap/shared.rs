@@ -3,15 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_client::{MemberState, Names, ServerState, Waiting};
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::{MemberId, Release};
 use kvorum_raft as raft;
@@ -20,6 +22,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::begin::{Begin, begin};
+use super::error::{DiskError, StartError};
 use super::first_start::{ClusterState, FirstStart, Recover};
 use super::handshake::{self, Answer, Hello};
 use super::identity::{Document, Owner, Plan, Since, Stage};
@@ -38,15 +41,33 @@ pub struct Running {
     pub members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
 }
 
+/// Data that only a later release can read.
+struct NewerData {
+    release: Release,
+    message: String,
+}
+
+impl NewerData {
+    fn readable_since(release: Release) -> Self {
+        let message = format!(
+            "the data directory needs kvorum {release} or later, but this binary is {}; no file was changed. \
+             Restart the member with a newer release",
+            Release::own()
+        );
+        Self { release, message }
+    }
+}
+
 pub(super) struct Shared {
     data: PathBuf,
     identity_path: PathBuf,
     owner_path: PathBuf,
     wal: PathBuf,
     snap: PathBuf,
-    /// The release that this disk needs, where this one is too old for it: nothing else is read of it then, and
-    /// nothing written.
-    needs: Option<Release>,
+    /// Set if a later release wrote the data directory. From then on no file is read or written.
+    newer: OnceLock<NewerData>,
+    /// `--kvorum-max-feature-level`.
+    allowed_level: FeatureLevel,
     /// What was read of log and checkpoints where Raft does not run on them.
     on_disk: RwLock<Position>,
     /// Told to wait: peers get no promises.
@@ -75,7 +96,8 @@ impl Shared {
             owner_path: data.wal().join("owner.json"),
             wal: data.wal().to_owned(),
             snap: data.snap(),
-            needs,
+            newer: needs.map(NewerData::readable_since).map(OnceLock::from).unwrap_or_default(),
+            allowed_level: FeatureLevel::LATEST,
             on_disk: RwLock::default(),
             is_held: false,
             is_forced: false,
@@ -90,17 +112,57 @@ impl Shared {
 
     /// The same for a member that was started with these flags.
     pub(super) fn told(self, first: &FirstStart) -> Shared {
-        Shared { is_held: first.hold, is_forced: first.recover == Recover::Forced, ..self }
+        Shared {
+            is_held: first.hold,
+            is_forced: first.recover == Recover::Forced,
+            allowed_level: first.max_feature_level,
+            ..self
+        }
     }
 
-    /// Why this program must not touch the disk.
-    pub(super) fn is_beyond_us(&self) -> Option<String> {
-        self.needs.map(|since| {
-            format!(
-                "this disk needs kvorum {since} or later, and this is {}: nothing on it was touched",
-                Release::own()
-            )
+    /// Fails if the data directory is already known to come from a later release.
+    pub(super) fn check_release(&self) -> Result<(), StartError> {
+        match self.newer.get() {
+            Some(newer) => Err(StartError::Refused(ReasonCode::DataTooNew, newer.message.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads the WAL and the snapshots, and fails if a later release wrote any of them.
+    pub(super) fn check_formats(&self) -> Result<(), StartError> {
+        self.check_release()?;
+        if let Some(found) = raft::find_newer_format(&self.wal, &self.snap) {
+            // The files do not name their release. The next minor release is the earliest possible one.
+            let own = Release::own();
+            let release = Release { minor: own.minor + 1, ..own };
+            self.newer.get_or_init(|| NewerData { release, message: found.to_string() });
+            // Without a document, a peer's handshake cannot cause a write.
+            *self.document.lock() = None;
+        }
+        self.check_release()
+    }
+
+    /// Returns this member's own levels. For data from a later release, `stored` is a lower bound.
+    pub(super) fn levels(&self) -> MemberLevels {
+        let since = self.document.lock().as_ref().map(|document| document.readable_since);
+        let stored = match self.newer.get() {
+            Some(_) => FeatureLevel(FeatureLevel::LATEST.0 + 1),
+            None => since.map_or(FeatureLevel::BASE, FeatureLevel::supported_by),
+        };
+        MemberLevels { stored, allowed: self.allowed_level, supported: FeatureLevel::LATEST }
+    }
+
+    /// Durably raises `readableSince` to the first release that supports `level`.
+    pub(super) fn store_level(&self, level: FeatureLevel) -> io::Result<()> {
+        let failed = |cause: &str| io::Error::other(format!("cannot store feature level {level}: {cause}"));
+        let readable_since =
+            level.first_release().ok_or_else(|| failed("this release does not support it"))?;
+        self.update(|document| match document {
+            None => (Err(failed("the member has no identity")), None),
+            Some(document) if document.readable_since >= readable_since => (Ok(()), None),
+            Some(document) => (Ok(()), Some(Document { readable_since, ..document.clone() })),
         })
+        .map_err(DiskError::into_io)?
     }
 
     /// None also while the disk is beyond us.
@@ -128,7 +190,13 @@ impl Shared {
         let (result, new) = change(document.as_ref());
         if let Some(new) = new {
             let comes_in = new.has_started() && !document.as_ref().is_some_and(Document::has_started);
-            let new = Document { is_forced: new.is_forced || (comes_in && self.is_forced), ..new };
+            // The caller's copy may predate a raise of the feature level.
+            let stored = document.as_ref().map(|document| document.readable_since).unwrap_or_default();
+            let new = Document {
+                is_forced: new.is_forced || (comes_in && self.is_forced),
+                readable_since: new.readable_since.max(stored),
+                ..new
+            };
             write_json_durably(&self.identity_path, &new)
                 .map_err(|source| DiskError::new(&self.identity_path, source))?;
             *document = Some(new);
@@ -196,20 +264,36 @@ impl Shared {
         self.granted.load(Ordering::Acquire)
     }
 
+    /// Reports why the member waits.
     pub(super) fn set_report(&self, state: ServerState, reason: &str, waiting_for: Vec<Waiting>) {
-        let position = self.identified(self.on_disk.read().clone());
-        let reason = reason.to_owned();
-        *self.report.write() = MemberState { state, waiting_for, position, ..MemberState::starting(reason) };
+        self.publish(MemberState { state, waiting_for, ..MemberState::starting(reason) });
     }
 
-    /// Reads where the disk stands, without changing anything on it; reports tell it from now on. Takes as long
-    /// as reading all of it takes.
+    /// Reports why the member is in state `refused` or `safe`.
+    pub(super) fn set_failed(
+        &self,
+        state: ServerState,
+        code: ReasonCode,
+        reason: &str,
+        waiting_for: Vec<Waiting>,
+    ) {
+        self.publish(MemberState {
+            state,
+            reason_code: Some(code),
+            waiting_for,
+            ..MemberState::starting(reason)
+        });
+    }
+
+    fn publish(&self, report: MemberState) {
+        let position = self.identified(self.on_disk.read().clone());
+        *self.report.write() = MemberState { position, ..report };
+    }
+
+    /// Reads the whole data directory, without changing it, and includes its position in later reports.
+    /// Call [`Self::check_formats`] first, because newer data would look corrupt here.
     pub(super) fn look_at_disk(&self) -> Position {
-        // What a later release has written would pass for damage.
-        let position = match self.needs {
-            Some(_) => Position::default(),
-            None => self.fitting(self.identified(raft::inspect(&self.wal, &self.snap))),
-        };
+        let position = self.fitting(self.identified(raft::inspect(&self.wal, &self.snap)));
         self.on_disk.write().clone_from(&position);
         position
     }
@@ -248,6 +332,12 @@ impl Shared {
         let is_unfinished = self.document().is_some_and(|document| document.recovery.is_some());
         let keeps_older = is_unfinished || !self.on_disk.read().is_whole();
         Original { data: &self.data, wal: &self.wal, keeps_older }
+    }
+
+    /// Returns whether a recovery has left a `before-*` backup in the data directory.
+    pub(super) fn has_backup(&self) -> bool {
+        let mut entries = std::fs::read_dir(&self.data).into_iter().flatten().flatten();
+        entries.any(|entry| entry.file_name().to_string_lossy().starts_with("before-"))
     }
 
     /// Makes the log on this disk begin anew.
@@ -303,16 +393,22 @@ impl Shared {
 
     /// What this member knows by itself.
     pub(super) fn own_report(&self) -> MemberState {
-        match (self.standing(), self.members()) {
+        let report = match (self.standing(), self.members()) {
             (Some(standing), Some(members)) => report::running(&standing, &members, &BTreeMap::new()),
             _ => {
                 let told = self.report.read().clone();
                 // What is on the disk may have moved since the reason was told.
                 let position = self.identified(told.position.clone());
-                let needs_release = self.needs.map(|since| since.to_string()).unwrap_or_default();
+                let needs_release =
+                    self.newer.get().map(|newer| newer.release.to_string()).unwrap_or_default();
                 MemberState { position, needs_release, ..told }
             }
-        }
+        };
+        self.with_levels(report)
+    }
+
+    fn with_levels(&self, report: MemberState) -> MemberState {
+        MemberState { member_levels: self.levels(), ..report }
     }
 
     /// The same, and without a leader also what the peers say of themselves.
@@ -321,12 +417,12 @@ impl Shared {
             return self.own_report();
         };
         if standing.has_leader() || standing.is_removed {
-            return report::running(&standing, &members, &BTreeMap::new());
+            return self.with_levels(report::running(&standing, &members, &BTreeMap::new()));
         }
         let me = self.document().map(|document| document.me);
         let others = members.iter().filter(|member| Some(member.id) != me);
         let peers = join_all(others.map(|member| self.ask_state(member))).await.into_iter().collect();
-        report::running(&standing, &members, &peers)
+        self.with_levels(report::running(&standing, &members, &peers))
     }
 
     async fn ask_state(&self, member: &Member) -> (MemberId, Result<MemberState, String>) {
@@ -338,19 +434,5 @@ impl Shared {
             }
         }
         (member.id, said)
-    }
-}
-
-/// A document of this room that cannot be read or written.
-#[derive(Debug, thiserror::Error)]
-#[error("{}: {source}", path.display())]
-pub struct DiskError {
-    path: PathBuf,
-    source: io::Error,
-}
-
-impl DiskError {
-    fn new(path: &Path, source: io::Error) -> DiskError {
-        DiskError { path: path.to_owned(), source }
     }
 }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
+use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 
-use super::Error;
+use super::error::StartError;
 use super::first_start::FirstStart;
 use super::found::Waits;
 use super::initial_cluster::InitialCluster;
@@ -57,7 +58,7 @@ pub(super) async fn look_up(
     shared: &Arc<Shared>,
     first: &FirstStart,
     source: &SrvSource,
-) -> Result<Roll, Error> {
+) -> Result<Roll, StartError> {
     let since = Instant::now();
     let mut waits = Waits::new("discovery waits for SRV records");
     let mut before = None;
@@ -75,14 +76,14 @@ pub(super) async fn look_up(
                 tracing::info!(discovery_srv = source.domain, cluster = %cluster, "got bootstrap from DNS");
                 return Ok(Roll { name: first.name.clone(), cluster, token: first.token.clone() });
             }
-            Look::Wrong(why) => return Err(Error::Refused(why)),
+            Look::Wrong(why) => return Err(StartError::invalid_config(why)),
             Look::Wait(why) => why,
         };
         if since.elapsed() + PAUSE > first.patience {
-            return Err(Error::Refused(format!(
-                "{why}, and that did not change within {:?}",
-                first.patience
-            )));
+            return Err(StartError::Refused(
+                ReasonCode::RecordsIncomplete,
+                format!("{why}, and that did not change within {:?}", first.patience),
+            ));
         }
         waits.tell(shared, ServerState::Starting, &why, Vec::new());
         sleep(PAUSE).await;
@@ -271,6 +272,7 @@ mod tests {
             await_grant: false,
             hold: false,
             recover: Recover::No,
+            max_feature_level: kvorum_core::feature::FeatureLevel::LATEST,
         }
     }
 

@@ -94,6 +94,7 @@ fn machines(count: usize) -> Vec<Machine> {
             await_grant: false,
             hold: false,
             recover: Recover::No,
+            max_feature_level: kvorum_core::feature::FeatureLevel::LATEST,
         },
         folder: tempfile::tempdir().expect("a folder"),
         listener,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum_core::reason::ReasonCode;
 pub use tonic::Code;
 
 /// Why a call brought no answer of the wanted kind.
@@ -26,7 +27,7 @@ pub enum Error {
     /// A member answered with an error, or the connection broke while it had the request (then the code is
     /// [`Code::Unavailable`], [`Code::Unknown`] or [`Code::Internal`] and the text is not etcd's).
     #[error("{text}")]
-    Answered { endpoint: String, code: Code, text: String },
+    Answered { endpoint: String, code: Code, text: String, reason: Option<ReasonCode> },
 
     /// The call's time ran out: a write may or may not take effect. `last` tells what happened last, before the
     /// attempt that was under way.
@@ -51,6 +52,14 @@ impl Error {
     pub fn text(&self) -> Option<&str> {
         match self {
             Error::Answered { text, .. } => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns why the member refused a membership change. etcd and Kvorum 0.1 send no reason code.
+    pub fn reason(&self) -> Option<ReasonCode> {
+        match self {
+            Error::Answered { reason, .. } => *reason,
             _ => None,
         }
     }

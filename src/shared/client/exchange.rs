@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_core::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER};
 use prost::Message;
 use tokio::time::Instant;
@@ -249,7 +250,9 @@ pub(super) fn answered(endpoint: &Endpoint, status: &tonic::Status) -> Error {
         Some(cause) if !text.contains(&cause) => format!("{text}: {}", explain(&cause)),
         _ => text.to_owned(),
     };
-    Error::Answered { endpoint: endpoint.text().to_owned(), code, text }
+    let reason =
+        status.metadata().get(REASON_HEADER).and_then(|name| name.to_str().ok()).map(ReasonCode::from_name);
+    Error::Answered { endpoint: endpoint.text().to_owned(), code, text, reason }
 }
 
 fn root<'a>(mut error: &'a (dyn std::error::Error + 'static)) -> &'a (dyn std::error::Error + 'static) {

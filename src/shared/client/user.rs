@@ -79,6 +79,7 @@ impl Client {
             Ok((answer, _)) => {
                 let token = answer.token.parse::<MetadataValue<Ascii>>();
                 let mut token = token.map_err(|_| Error::Answered {
+                    reason: None,
                     endpoint: self.endpoints().collect::<Vec<_>>().join(","),
                     code: Code::Internal,
                     text: "the token that was given for the user can stand in no header".to_owned(),

@@ -1,5 +1,8 @@
 //! Machine-readable reasons, so that no program has to match message text.
 
+use std::fmt;
+
+use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
 /// The gRPC metadata key under which an error carries its [`ReasonCode`].
@@ -28,9 +31,10 @@ pub enum ReasonCode {
     InvalidConfiguration,
     /// A later release wrote the data directory.
     DataTooNew,
-    /// The member cannot read or trust its data.
+    /// The member cannot read or trust its data: it is damaged, incomplete, or belongs to another member.
     DataCorrupt,
-    /// The member has started before on a data directory that is now gone.
+    /// The peers reject this empty data directory: the member has started before on another one, or the cluster
+    /// does not list it.
     DataLost,
 
     /// The member to remove or promote does not exist.
@@ -50,4 +54,30 @@ pub enum ReasonCode {
     /// A code from a later release.
     #[serde(other)]
     Unknown,
+}
+
+impl ReasonCode {
+    /// Returns the code with this name, or [`ReasonCode::Unknown`] if this release has none.
+    pub fn from_name(name: &str) -> Self {
+        Self::deserialize(StrDeserializer::<Error>::new(name)).unwrap_or(Self::Unknown)
+    }
+}
+
+impl fmt::Display for ReasonCode {
+    /// Writes the name used in JSON and in gRPC metadata.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_round_trip_and_unknown_names_are_accepted() {
+        assert_eq!(ReasonCode::MemberNotFound.to_string(), "MemberNotFound");
+        assert_eq!(ReasonCode::from_name("MemberNotFound"), ReasonCode::MemberNotFound);
+        assert_eq!(ReasonCode::from_name("FromALaterRelease"), ReasonCode::Unknown);
+    }
 }

@@ -15,16 +15,18 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 
+use super::error::StartError;
 use super::first_start::FirstStart;
 use super::found::Waits;
 use super::identity::{Document, Nonce, Stage};
+use super::ids;
 use super::initial_cluster::InitialCluster;
 use super::report::ServerState;
 use super::roll::Roll;
 use super::shared::Shared;
-use super::{Error, ids};
 use roster::{Next, Own, Refusal, Roster};
 pub use service_url::{ServiceUrl, parse_proxy};
 pub(super) use v2::RegistryV2;
@@ -75,7 +77,7 @@ pub(super) async fn join(
     first: &FirstStart,
     token: &str,
     registry: &impl Registry,
-) -> Result<Roll, Error> {
+) -> Result<Roll, StartError> {
     let own = Own::of(first, token);
     let joining = Joining { shared, first, token, registry, own };
     let place = registry.place();
@@ -86,7 +88,7 @@ pub(super) async fn join(
         }
         Err(refusal) => {
             let text = format!("failed to join discovery cluster ({refusal}): {place}: {}", refusal.advice());
-            Err(Error::Refused(text))
+            Err(StartError::Refused(refusal.code(), text))
         }
     }
 }
@@ -128,7 +130,7 @@ struct Joining<'a, R> {
 
 impl<R: Registry> Joining<'_, R> {
     /// The outer error is this member's disk.
-    async fn run(&self) -> Result<Result<InitialCluster, Refusal>, Error> {
+    async fn run(&self) -> Result<Result<InitialCluster, Refusal>, StartError> {
         let mut waits = Waits::new("discovery waits for other members");
         let mut attempts = Attempts::new();
         loop {
@@ -203,7 +205,7 @@ impl<R: Registry> Joining<'_, R> {
     }
 
     /// Comes before the registration, so that a disk without this note cannot be the one that is registered.
-    fn note_registration(&self) -> Result<(), Error> {
+    fn note_registration(&self) -> Result<(), StartError> {
         if !self.has_registered() {
             let (token, name) = (self.token.to_owned(), self.first.name.clone());
             let document = Document::discovering(token, self.own.id, name, Nonce(rand::random()));

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use kvorum_core::flags::{Scheme, TLS_LATER};
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 
 use crate::identity::Plan;
@@ -151,6 +152,21 @@ impl fmt::Display for Refusal {
 }
 
 impl Refusal {
+    pub(super) fn code(&self) -> ReasonCode {
+        match self {
+            Refusal::SizeNotFound => ReasonCode::DiscoveryTokenUnknown,
+            Refusal::BadSize(_) | Refusal::OtherSize { .. } => ReasonCode::DiscoverySizeWrong,
+            Refusal::Full { .. } => ReasonCode::DiscoveryTokenUsed,
+            Refusal::DuplicateId { .. } => ReasonCode::DiscoveryDuplicateId,
+            Refusal::DuplicateName { .. } => ReasonCode::DuplicateName,
+            Refusal::DuplicateUrl { .. } | Refusal::BadUrl { .. } | Refusal::BadEndpoint(_) => {
+                ReasonCode::InvalidConfiguration
+            }
+            Refusal::NotLetIn(_) => ReasonCode::DiscoveryDenied,
+            Refusal::Away { .. } => ReasonCode::DiscoveryUnreachable,
+        }
+    }
+
     /// What it means, and the way out.
     pub(super) fn advice(&self) -> String {
         const NEW_TOKEN: &str = "get a new token and start all members with it";
@@ -245,6 +261,38 @@ mod tests {
             (3, vec![&b], false),
         ] {
             assert_eq!(has_lost(&roster(size, &entries), &a, &plan), lost, "{entries:?} of {size}");
+        }
+    }
+
+    /// The 0.1 operator matches these texts, so they must stay.
+    #[test]
+    fn refusals_have_a_reason_code_and_etcds_text() {
+        use ReasonCode::*;
+        let denied = "etcdserver: permission denied";
+        for (refusal, code, text) in [
+            (Refusal::SizeNotFound, DiscoveryTokenUnknown, "discovery: size key not found"),
+            (Refusal::BadSize(String::new()), DiscoverySizeWrong, "discovery: size key is bad"),
+            (Refusal::OtherSize { size: 1, wanted: 3 }, DiscoverySizeWrong, "discovery: size key is bad"),
+            (Refusal::Full { size: 3 }, DiscoveryTokenUsed, "discovery: cluster is full"),
+            (
+                Refusal::DuplicateId { id: MemberId(1), is_full: true },
+                DiscoveryDuplicateId,
+                "discovery: found duplicate id",
+            ),
+            (
+                Refusal::DuplicateName { cluster: String::new() },
+                DuplicateName,
+                "discovery: found duplicate name",
+            ),
+            (Refusal::BadEndpoint(String::new()), InvalidConfiguration, "discovery: bad discovery endpoint"),
+            (Refusal::NotLetIn(denied.to_owned()), DiscoveryDenied, denied),
+            (
+                Refusal::Away { within: Duration::ZERO, why: String::new() },
+                DiscoveryUnreachable,
+                "discovery: too many retries",
+            ),
+        ] {
+            assert_eq!((refusal.code(), refusal.to_string().as_str()), (code, text));
         }
     }
 

@@ -138,7 +138,7 @@ fn reasons(verdict: &Verdict) -> Vec<&str> {
         Verdict::Wait(missing) | Verdict::StayOut(missing) => {
             missing.iter().map(|missing| missing.because.as_str()).collect()
         }
-        Verdict::Refuse(why) => vec![why.as_str()],
+        Verdict::DuplicateName(why) => vec![why.as_str()],
         Verdict::Form(_) | Verdict::Follow(_) | Verdict::Join { .. } => Vec::new(),
     }
 }
@@ -251,7 +251,7 @@ fn members_with_one_name_found_nothing_and_go_on_once_each_has_its_own() {
             table.meet();
             for member in 0..3 {
                 let verdict = table.round(member);
-                assert!(matches!(verdict, Verdict::Refuse(_)), "{verdict:?}");
+                assert!(matches!(verdict, Verdict::DuplicateName(_)), "{verdict:?}");
                 let why = reasons(&verdict)[0];
                 for at in &same[..2] {
                     assert!(why.contains(table.plan.members[*at].peer_urls[0].as_str()), "{why}");

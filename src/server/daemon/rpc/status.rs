@@ -2,6 +2,7 @@
 //! errors apart by the text.
 
 use kvorum_core::membership::Refusal;
+use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_raft as raft;
 use kvorum_state::apply::Rejection;
 use kvorum_state::mvcc;
@@ -95,21 +96,26 @@ pub(super) fn of_rejection(rejection: Rejection) -> Status {
     }
 }
 
+/// Returns etcd's error for a refused membership change, with a [`ReasonCode`] in the metadata.
 pub(super) fn of_refusal(refusal: Refusal) -> Status {
-    let code = match &refusal {
-        Refusal::NotFound => Code::NotFound,
-        Refusal::IdExists
-        | Refusal::PeerUrlsExist
-        | Refusal::NotLearner
-        | Refusal::LearnerNotReady
-        | Refusal::TooManyLearners
-        | Refusal::Moved { .. }
-        | Refusal::Managed => Code::FailedPrecondition,
+    let (code, reason) = match &refusal {
+        Refusal::NotFound => (Code::NotFound, ReasonCode::MemberNotFound),
+        Refusal::IdExists => (Code::FailedPrecondition, ReasonCode::MemberIdExists),
+        Refusal::PeerUrlsExist => (Code::FailedPrecondition, ReasonCode::PeerUrlsExist),
+        Refusal::NotLearner => (Code::FailedPrecondition, ReasonCode::NotLearner),
+        Refusal::LearnerNotReady => (Code::FailedPrecondition, ReasonCode::LearnerNotReady),
+        Refusal::TooManyLearners => (Code::FailedPrecondition, ReasonCode::TooManyLearners),
+        Refusal::Moved { .. } => (Code::FailedPrecondition, ReasonCode::MembershipChanged),
+        Refusal::Managed => (Code::FailedPrecondition, ReasonCode::MembershipManaged),
         // etcd's own slip: its table names the client's error value here, which has no code.
-        Refusal::NotEnoughStarted => Code::Unknown,
-        Refusal::Unhealthy => Code::Unavailable,
+        Refusal::NotEnoughStarted => (Code::Unknown, ReasonCode::NotEnoughStarted),
+        Refusal::Unhealthy => (Code::Unavailable, ReasonCode::UnhealthyCluster),
     };
-    etcdserver(code, &refusal.to_string())
+    let mut status = etcdserver(code, &refusal.to_string());
+    if let Ok(name) = reason.to_string().parse() {
+        status.metadata_mut().insert(REASON_HEADER, name);
+    }
+    status
 }
 
 pub(super) fn of_raft(error: raft::Error) -> Status {
@@ -138,6 +144,7 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
             etcdserver(Code::Unknown, "request timed out, leader transfer took too long")
         }
         raft::Error::Stopped => stopped(),
+        raft::Error::FeatureLevelTooLow { .. } => Status::failed_precondition(error.to_string()),
     }
 }
 
@@ -145,6 +152,38 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
 mod tests {
     use super::*;
     use Code::*;
+    use kvorum_core::feature::FeatureLevel;
+
+    #[test]
+    fn a_call_above_the_feature_level_is_a_failed_precondition() {
+        let error = raft::Error::FeatureLevelTooLow {
+            what: "a lease",
+            needed: FeatureLevel(1),
+            current: FeatureLevel::BASE,
+        };
+        let text = error.to_string();
+        let status = of_raft(error);
+        assert_eq!((status.code(), status.message()), (FailedPrecondition, text.as_str()));
+    }
+
+    #[test]
+    fn membership_refusals_carry_a_reason_code() {
+        for (refusal, name) in [
+            (Refusal::NotFound, "MemberNotFound"),
+            (Refusal::IdExists, "MemberIdExists"),
+            (Refusal::PeerUrlsExist, "PeerUrlsExist"),
+            (Refusal::NotEnoughStarted, "NotEnoughStarted"),
+            (Refusal::Unhealthy, "UnhealthyCluster"),
+            (Refusal::NotLearner, "NotLearner"),
+            (Refusal::LearnerNotReady, "LearnerNotReady"),
+            (Refusal::TooManyLearners, "TooManyLearners"),
+            (Refusal::Moved { seen: 1, now: 2 }, "MembershipChanged"),
+            (Refusal::Managed, "MembershipManaged"),
+        ] {
+            assert_eq!(of_refusal(refusal).metadata().get(REASON_HEADER).unwrap(), name);
+        }
+        assert!(no_leader().metadata().is_empty());
+    }
 
     #[test]
     fn every_error_has_etcds_code_and_text() {

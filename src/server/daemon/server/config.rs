@@ -13,6 +13,7 @@ use std::time::Duration;
 use kvorum_bootstrap::discovery::{ServiceUrl, ServiceV3, parse_proxy};
 use kvorum_bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
 use kvorum_client::{Identity, Timeouts, Tls, User};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{self, Asked, GoDuration, HostUrl, Note, Settings};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, why_not_served};
 use kvorum_telemetry::logs;
@@ -48,6 +49,8 @@ pub struct Config {
     pub pre_vote: bool,
     pub strict_reconfig_check: bool,
     pub max_learners: usize,
+    /// The highest level that this member lets the leader raise the cluster to.
+    pub max_feature_level: FeatureLevel,
     /// Only whoever manages the membership may change it.
     pub managed_membership: bool,
     /// Applied entries between two checkpoints.
@@ -302,6 +305,7 @@ fn build(settings: &Settings) -> Result<Config, String> {
         pre_vote: settings.bool("pre-vote"),
         strict_reconfig_check: settings.bool("strict-reconfig-check"),
         max_learners: keep(settings.uint("max-learners")),
+        max_feature_level: max_feature_level(settings)?,
         snapshot_count: settings.uint("snapshot-count"),
         snapshot_catchup_entries: settings.uint("snapshot-catchup-entries"),
         max_snapshots: Some(keep(settings.uint("max-snapshots"))).filter(|count| *count > 0),
@@ -350,6 +354,19 @@ fn build(settings: &Settings) -> Result<Config, String> {
         notes: settings.notes().to_vec(),
         advice,
     })
+}
+
+/// Clamps a level that this release does not know, so that flags written for a later release survive a rollback.
+fn max_feature_level(settings: &Settings) -> Result<FeatureLevel, String> {
+    match settings.text("kvorum-max-feature-level").as_str() {
+        "" => Ok(FeatureLevel::LATEST),
+        text => text.parse().map(|level| FeatureLevel(level).min(FeatureLevel::LATEST)).map_err(|_| {
+            format!(
+                "invalid --kvorum-max-feature-level {text:?}: use an integer from 0 to {}, or omit the flag",
+                FeatureLevel::LATEST
+            )
+        }),
+    }
 }
 
 fn corruption_checks(settings: &Settings) -> CorruptionChecks {
@@ -519,6 +536,7 @@ fn first_start(settings: &Settings, name: &str, advertise_peer: &[HostUrl]) -> R
         await_grant: settings.bool("kvorum-await-founding-grant"),
         hold: settings.bool("kvorum-hold"),
         recover: recover(settings)?,
+        max_feature_level: max_feature_level(settings)?,
         patience: settings
             .duration("kvorum-discovery-timeout")
             .positive()

@@ -8,6 +8,11 @@ pub(super) const USAGE: &[Flag] = &[
 ];
 
 pub(super) const KVORUM: &[Flag] = &[
+    Flag::text("kvorum-max-feature-level", "")
+        .releases(Releases::Kvorum)
+        .range("0 or higher; empty means the highest level of this release")
+        .help("Highest feature level that the leader may raise the cluster to. Set 0 during an upgrade from 0.1 to \
+               keep rollback possible. It never lowers the cluster's level."),
     Flag::bool("kvorum-hold-when-removed", "false")
         .releases(Releases::Kvorum)
         .help("After removal from the cluster stay up in state Removed and answer probes, instead of exiting."),
