@@ -8,7 +8,7 @@ use kvorum_core::membership::Alarm;
 use kvorum_telemetry::health::Facts;
 use kvorum_telemetry::metrics::Metrics;
 
-use super::shared::Shared;
+use super::local_member::Shared;
 
 pub(super) struct Starting {
     pub(super) shared: Arc<Shared>,

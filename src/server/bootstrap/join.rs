@@ -18,13 +18,13 @@ use tokio::time::sleep;
 
 use super::error::StartError;
 use super::first_start::FirstStart;
-use super::found::{Waits, say_hello, settle};
 use super::handshake::{self, Heard, Hello, Missing, Purpose, Verdict};
 use super::identity::{Document, Nonce, Planned, Stage};
+use super::local_member::Shared;
+use super::new_cluster::{Waits, say_hello, settle};
 use super::report::ServerState;
-use super::roll::{self, Roll};
 use super::routes::{CLUSTER_ID_HEADER, EPOCH_HEADER, MEMBERS_PATH, from_etcd};
-use super::shared::Shared;
+use super::source::{self, Roll};
 
 const PAUSE: Duration = Duration::from_millis(500);
 const LIST_WITHIN: Duration = Duration::from_secs(3);
@@ -69,7 +69,7 @@ pub(super) async fn elsewhere(
     begun: &Roll,
 ) -> Result<Roll, StartError> {
     let (cluster, me) = (begun.plan().cluster(), begun.me());
-    let roll = roll::call(shared, first).await?;
+    let roll = source::call(shared, first).await?;
     loop {
         if let Ok(running) = ask_anyone(shared, &roll).await
             && (running.cluster != cluster || running.members.iter().all(|member| member.id != me))

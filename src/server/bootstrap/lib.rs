@@ -5,12 +5,12 @@
 //! services and peers and carry it out; `routes` answers them. An empty disk never founds a second cluster, and a member ID that has once started
 //! never starts again from an empty disk: `handshake` says why that holds.
 
-mod begin;
+mod start_action;
 pub mod discovery;
 mod error;
 mod facts;
 mod first_start;
-mod found;
+mod new_cluster;
 mod handshake;
 mod identity;
 pub mod ids;
@@ -20,9 +20,10 @@ mod offline;
 mod peer_http;
 mod recover;
 mod report;
-mod roll;
+mod source;
 mod routes;
-mod shared;
+mod local_member;
+mod service_url;
 mod srv;
 
 use std::io;
@@ -31,20 +32,20 @@ use std::time::Duration;
 
 use axum::Router;
 
-use begin::{Begin, begin};
 use error::StartError;
 pub use error::{DiskError, Error};
 pub use first_start::{ClusterState, FirstStart, Recover, Source};
-use found::Founded;
 pub use identity::Identity;
 pub use initial_cluster::InitialCluster;
+pub use local_member::Running;
+use local_member::Shared;
+use new_cluster::Founded;
 pub use offline::{Offline, OfflineError};
 use recover::Copies;
 pub use report::Standing;
-use roll::Roll;
-pub use shared::Running;
-use shared::Shared;
+use source::Roll;
 pub use srv::SrvSource;
+use start_action::{Begin, begin};
 
 use kvorum_client::{MemberState, Names, ServerState};
 use kvorum_core::feature::MemberLevels;
@@ -116,14 +117,14 @@ impl Founding {
                 self.refuse(ReasonCode::InvalidConfiguration, reason).await;
             }
             Begin::Found => {
-                let mut roll = roll::call(&self.shared, &self.first).await?;
+                let mut roll = source::call(&self.shared, &self.first).await?;
                 let founded = loop {
                     // What was half done for the members of before counts for nothing, as after a restart.
                     tokio::select! {
                         biased;
-                        founded = found::found(&self.shared, &self.first, &roll) => break founded?,
-                        other = roll::changed(&self.shared, &self.first, &roll) => roll = other,
-                        never = roll::stay_on(&self.shared, &self.first, &roll) => match never {},
+                        founded = new_cluster::found(&self.shared, &self.first, &roll) => break founded?,
+                        other = source::changed(&self.shared, &self.first, &roll) => roll = other,
+                        never = source::stay_on(&self.shared, &self.first, &roll) => match never {},
                     }
                 };
                 self.enter(founded, &roll).await?;
@@ -132,14 +133,14 @@ impl Founding {
                 let begun = Roll::kept(&self.first.name, me, &plan);
                 tokio::select! {
                     biased;
-                    founded = found::found(&self.shared, &self.first, &begun) => self.enter(founded?, &begun).await?,
+                    founded = new_cluster::found(&self.shared, &self.first, &begun) => self.enter(founded?, &begun).await?,
                     other = join::elsewhere(&self.shared, &self.first, &begun) => {
                         join::join(&self.shared, &other?, None).await?;
                     }
                 }
             }
             Begin::Join(resume) => {
-                let roll = roll::call(&self.shared, &self.first).await?;
+                let roll = source::call(&self.shared, &self.first).await?;
                 join::join(&self.shared, &roll, resume).await?;
             }
         }

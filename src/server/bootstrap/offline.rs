@@ -9,8 +9,8 @@ use kvorum_storage::{DataDir, OpenError};
 
 use super::error::Error;
 use super::first_start::Recover;
+use super::local_member::Shared;
 use super::recover::{self, Copies};
-use super::shared::Shared;
 
 /// A disk held by this process.
 pub struct Offline {

@@ -14,7 +14,7 @@ use kvorum_raft::Anew;
 use super::error::StartError;
 use super::first_start::Recover;
 use super::identity::{Document, Pending};
-use super::shared::Shared;
+use super::local_member::Shared;
 
 /// What a start does before the member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]

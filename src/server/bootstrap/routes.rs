@@ -13,7 +13,7 @@ use kvorum_telemetry::http_guard::plain;
 use serde_json::json;
 
 use super::handshake::Hello;
-use super::shared::{OWN_STATE_PATH, Shared};
+use super::local_member::{OWN_STATE_PATH, Shared};
 
 pub(super) const HELLO_PATH: &str = "/kvorum/founding/hello";
 pub(super) const MEMBERS_PATH: &str = "/members";

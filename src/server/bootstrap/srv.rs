@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep};
 
 use super::error::StartError;
 use super::first_start::FirstStart;
-use super::found::Waits;
 use super::initial_cluster::InitialCluster;
+use super::local_member::Shared;
+use super::new_cluster::Waits;
 use super::report::ServerState;
-use super::roll::Roll;
-use super::shared::Shared;
+use super::source::Roll;
 
 /// Between two look-ups.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -4,9 +4,8 @@
 //! `roster` decides from what the service holds; `v2` and `v3` speak to the services; here is the loop between
 //! them. What it brings is a [`Roll`], like every other source of members.
 
-mod roster;
+mod registrations;
 mod route;
-mod service_url;
 mod v2;
 mod v3;
 
@@ -20,15 +19,15 @@ use tokio::time::{Instant, sleep};
 
 use super::error::StartError;
 use super::first_start::FirstStart;
-use super::found::Waits;
 use super::identity::{Document, Nonce, Stage};
 use super::ids;
 use super::initial_cluster::InitialCluster;
+use super::local_member::Shared;
+use super::new_cluster::Waits;
 use super::report::ServerState;
-use super::roll::Roll;
-use super::shared::Shared;
-use roster::{Next, Own, Refusal, Roster};
-pub use service_url::{ServiceUrl, parse_proxy};
+use super::source::Roll;
+pub use crate::service_url::{ServiceUrl, parse_proxy};
+use registrations::{Next, Own, Refusal, Roster};
 pub(super) use v2::RegistryV2;
 pub(super) use v3::RegistryV3;
 pub use v3::ServiceV3;
@@ -102,7 +101,7 @@ pub(super) async fn stay_registered(first: &FirstStart, roll: &Roll, registry: &
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
         let Ok(roster) = registry.read().await else { continue };
-        if roster::has_lost(&roster, &own, &plan) && registry.register(&own).await.is_ok() {
+        if registrations::has_lost(&roster, &own, &plan) && registry.register(&own).await.is_ok() {
             tracing::info!(member_id = %own.id, "registered again at the discovery service, which had lost it");
         }
     }
@@ -144,7 +143,7 @@ impl<R: Registry> Joining<'_, R> {
             if let Some(wanted) = self.first.size.filter(|wanted| *wanted != roster.size) {
                 return Ok(Err(Refusal::OtherSize { size: roster.size, wanted }));
             }
-            match roster::next(&roster, &self.own, self.has_registered()) {
+            match registrations::next(&roster, &self.own, self.has_registered()) {
                 Err(refusal) => return Ok(Err(refusal)),
                 Ok(Next::Complete(cluster)) => return Ok(Ok(cluster)),
                 Ok(Next::Register) => {

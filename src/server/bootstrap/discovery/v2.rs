@@ -9,7 +9,7 @@ use http_body_util::Full;
 use kvorum_core::flags::HostUrl;
 use serde::Deserialize;
 
-use super::roster::{self, Entry, Own, Refusal, Roster};
+use super::registrations::{self, Entry, Own, Refusal, Roster};
 use super::{Registry, ServiceUrl, Trouble, route};
 use crate::peer_http::{self, PeerHttp, Response};
 
@@ -61,7 +61,7 @@ impl Registry for RegistryV2<'_> {
     async fn read(&self) -> Result<Roster, Trouble> {
         let size = self.get("/_config/size").await?.0;
         let size = match size.error_code {
-            0 => roster::size(&size.node.unwrap_or_default().value).map_err(Trouble::Final)?,
+            0 => registrations::size(&size.node.unwrap_or_default().value).map_err(Trouble::Final)?,
             KEY_NOT_FOUND => return Err(Trouble::Final(Refusal::SizeNotFound)),
             _ => return Err(trouble(size)),
         };

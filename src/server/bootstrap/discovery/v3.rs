@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_client::{self as client, Client, Code, Names, Timeouts, Tls, User};
 use kvorum_proto::etcdserverpb as pb;
 
-use super::roster::{self, Entry, Own, Refusal, Roster};
+use super::registrations::{self, Entry, Own, Refusal, Roster};
 use super::{Registry, Trouble};
 
 const PREFIX: &str = "/_etcd/registry";
@@ -61,7 +61,7 @@ impl Registry for RegistryV3<'_> {
         let key = self.key("_config/size").into_bytes();
         let size = self.client.range(&pb::RangeRequest { key: key.into(), ..Default::default() }).await;
         let size = match size.map_err(trouble)?.kvs.first() {
-            Some(kv) => roster::size(&String::from_utf8_lossy(&kv.value)).map_err(Trouble::Final)?,
+            Some(kv) => registrations::size(&String::from_utf8_lossy(&kv.value)).map_err(Trouble::Final)?,
             None => return Err(Trouble::Final(Refusal::SizeNotFound)),
         };
         let (key, range_end) = members(&self.key("members"));

@@ -9,8 +9,8 @@ use super::error::StartError;
 use super::first_start::{ClusterState, FirstStart, Source};
 use super::identity::{Document, Plan, Stage};
 use super::initial_cluster::InitialCluster;
-use super::shared::Shared;
-use super::{discovery, found, ids, srv};
+use super::local_member::Shared;
+use super::{discovery, ids, new_cluster, srv};
 
 /// The members that a source lists, with the token that goes into their IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(super) async fn call(shared: &Arc<Shared>, first: &FirstStart) -> Result<Rol
         Source::Listed(_) => {
             let cluster = first.members().map_err(StartError::invalid_config)?;
             if first.state == ClusterState::New {
-                found::check_own_urls(shared, first, &cluster).await?;
+                new_cluster::check_own_urls(shared, first, &cluster).await?;
             }
             Ok(Roll { name: first.name.clone(), cluster, token: first.token.clone() })
         }

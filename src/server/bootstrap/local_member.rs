@@ -21,13 +21,13 @@ use kvorum_storage::{DataDir, Original, read_json, write_json_durably};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use super::begin::{Begin, begin};
 use super::error::{DiskError, StartError};
 use super::first_start::{ClusterState, FirstStart, Recover};
 use super::handshake::{self, Answer, Hello};
 use super::identity::{Document, Owner, Plan, Since, Stage};
 use super::peer_http::PeerHttp;
 use super::report::{self, Standing};
+use super::start_action::{Begin, begin};
 
 /// How long a peer may take to say how it is.
 const STATE_WITHIN: Duration = Duration::from_secs(1);

@@ -16,10 +16,10 @@ use super::first_start::{FirstStart, Source};
 use super::handshake::{self, Heard, Hello, Missing, Purpose, Verdict};
 use super::identity::{Document, Formation, Nonce, Plan, Planned, Stage};
 use super::initial_cluster::InitialCluster;
+use super::local_member::Shared;
 use super::report::ServerState;
-use super::roll::Roll;
 use super::routes::HELLO_PATH;
-use super::shared::Shared;
+use super::source::Roll;
 
 /// First pause between two rounds; it doubles up to the longest.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
