@@ -8,10 +8,10 @@ use kvorum_core::membership::Alarm;
 use kvorum_telemetry::health::Facts;
 use kvorum_telemetry::metrics::Metrics;
 
-use super::local_member::Shared;
+use super::local_member::LocalMember;
 
 pub(super) struct Starting {
-    pub(super) shared: Arc<Shared>,
+    pub(super) local: Arc<LocalMember>,
 }
 
 impl Facts for Starting {
@@ -21,7 +21,7 @@ impl Facts for Starting {
 
     /// etcd does not answer at all at this stage, so nobody compares the text.
     fn leaderless(&self) -> String {
-        self.shared.own_report().summary()
+        self.local.own_report().summary()
     }
 
     fn is_learner(&self) -> bool {
@@ -38,7 +38,7 @@ impl Facts for Starting {
     }
 
     fn linearizable_read(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>> {
-        Box::pin(async { Err(self.shared.own_report().summary()) })
+        Box::pin(async { Err(self.local.own_report().summary()) })
     }
 
     fn cluster_version(&self) -> Option<String> {
@@ -46,7 +46,7 @@ impl Facts for Starting {
     }
 
     fn refresh(&self, metrics: &Metrics) {
-        let report = self.shared.own_report();
+        let report = self.local.own_report();
         metrics.set_state(report.state.as_str());
         let waiting = i64::try_from(report.waiting_for.len()).unwrap_or(i64::MAX);
         metrics.own.bootstrap_waiting_for.set(waiting);

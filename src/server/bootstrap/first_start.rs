@@ -1,15 +1,15 @@
-//! The flags that say how a member comes to its cluster; most matter until it belongs to one, and never again.
+//! The bootstrap flags. Most are ignored once the member belongs to a cluster.
 
 use std::time::Duration;
 
+use kvorum_client::{Timeouts, Tls, User};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
 use kvorum_core::recovery::Token;
 
-use super::discovery::{ServiceUrl, ServiceV3};
 use super::identity::Nonce;
 use super::initial_cluster::InitialCluster;
-use super::srv::SrvSource;
+use super::service_url::ServiceUrl;
 
 /// What the flags say about founding or joining.
 #[derive(Clone, Debug)]
@@ -48,6 +48,24 @@ pub enum Source {
     Srv(SrvSource),
 }
 
+/// `--discovery-token` and related flags.
+#[derive(Clone, Debug)]
+pub struct ServiceV3 {
+    pub token: String,
+    pub endpoints: Vec<String>,
+    pub timeouts: Timeouts,
+    pub tls: Tls,
+    pub user: Option<User>,
+}
+
+/// `--discovery-srv` and related flags.
+#[derive(Clone, Debug)]
+pub struct SrvSource {
+    pub domain: String,
+    /// The suffix of the SRV service name. May be empty.
+    pub suffix: String,
+}
+
 /// Whether this disk is to begin its cluster anew, alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recover {
@@ -83,7 +101,7 @@ impl FirstStart {
 
     /// Why a cluster that could be founded on `disk` is not, without leave for it; `None` where none is needed.
     /// `existing` never founds: the disk may be a wiped one, and its cluster lost.
-    pub(super) fn needs_leave(&self, disk: Nonce) -> Option<String> {
+    pub(super) fn why_grant_is_needed(&self, disk: Nonce) -> Option<String> {
         let leave = format!("waits for leave to found a cluster on this disk, {disk}");
         match self.state {
             ClusterState::Existing => Some(format!(

@@ -1,5 +1,7 @@
-//! `--initial-cluster-state existing`, and an invited founder: find the own place in a running cluster's
-//! member list, and be noted there before starting.
+//! Joins a running cluster (`--initial-cluster-state=existing`).
+//!
+//! The member finds its ID in the cluster's member list. It starts once a majority of the voters has recorded
+//! its data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,11 +22,13 @@ use super::error::StartError;
 use super::first_start::FirstStart;
 use super::handshake::{self, Heard, Hello, Missing, Purpose, Verdict};
 use super::identity::{Document, Nonce, Planned, Stage};
-use super::local_member::Shared;
-use super::new_cluster::{Waits, say_hello, settle};
+use super::initial_members::InitialMembers;
+use super::local_member::LocalMember;
+use super::new_cluster::{say_hello, settle};
+use super::progress::ProgressLog;
 use super::report::ServerState;
 use super::routes::{CLUSTER_ID_HEADER, EPOCH_HEADER, MEMBERS_PATH, from_etcd};
-use super::source::{self, Roll};
+use super::source;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const LIST_WITHIN: Duration = Duration::from_secs(3);
@@ -38,85 +42,88 @@ struct Running {
 
 /// Joins as the member that a cluster of the plan's other members told us to be.
 pub(super) async fn join_invited(
-    shared: &Arc<Shared>,
-    roll: &Roll,
+    local: &Arc<LocalMember>,
+    initial: &InitialMembers,
     cluster: ClusterId,
     epoch: Epoch,
     me: MemberId,
 ) -> Result<(), StartError> {
-    begin(shared, roll, cluster, epoch, me)?;
-    be_noted(shared, roll).await
+    begin(local, initial, cluster, epoch, me)?;
+    register_with_voters(local, initial).await
 }
 
 /// Joins by `existing`: from an empty disk, or going on with what an earlier start found out.
 pub(super) async fn join(
-    shared: &Arc<Shared>,
-    roll: &Roll,
+    local: &Arc<LocalMember>,
+    initial: &InitialMembers,
     resume: Option<Document>,
 ) -> Result<(), StartError> {
     if resume.is_none_or(|document| document.stage != Stage::Joining) {
-        let (running, me) = find_place(shared, roll).await?;
-        begin(shared, roll, running.cluster, running.epoch, me)?;
+        let (running, me) = find_own_id(local, initial).await?;
+        begin(local, initial, running.cluster, running.epoch, me)?;
     }
-    be_noted(shared, roll).await
+    register_with_voters(local, initial).await
 }
 
 /// Returns once a running cluster that the flags lead to does not list the founder that this disk was to be by
 /// `begun`: then what was half done counts for nothing, and that is the cluster to join.
-pub(super) async fn elsewhere(
-    shared: &Arc<Shared>,
+pub(super) async fn wait_for_other_cluster(
+    local: &Arc<LocalMember>,
     first: &FirstStart,
-    begun: &Roll,
-) -> Result<Roll, StartError> {
+    begun: &InitialMembers,
+) -> Result<InitialMembers, StartError> {
     let (cluster, me) = (begun.plan().cluster(), begun.me());
-    let roll = source::call(shared, first).await?;
+    let initial = source::resolve(local, first).await?;
     loop {
-        if let Ok(running) = ask_anyone(shared, &roll).await
+        if let Ok(running) = ask_anyone(local, &initial).await
             && (running.cluster != cluster || running.members.iter().all(|member| member.id != me))
         {
-            return Ok(roll);
+            return Ok(initial);
         }
         sleep(PAUSE).await;
     }
 }
 
 fn begin(
-    shared: &Shared,
-    roll: &Roll,
+    local: &LocalMember,
+    initial: &InitialMembers,
     cluster: ClusterId,
     epoch: Epoch,
     me: MemberId,
 ) -> Result<(), StartError> {
-    let document = Document::joining(cluster, epoch, me, roll.name.clone(), Nonce(rand::random()));
-    shared.update(|_| ((), Some(document)))?;
+    let document = Document::joining(cluster, epoch, me, initial.name.clone(), Nonce(rand::random()));
+    local.update(|_| ((), Some(document)))?;
     Ok(())
 }
 
 /// Waits until a listed peer tells the member list, and finds this member in it by its URLs.
-async fn find_place(shared: &Arc<Shared>, roll: &Roll) -> Result<(Running, MemberId), StartError> {
-    if roll.cluster.len() < 2 {
+async fn find_own_id(
+    local: &Arc<LocalMember>,
+    initial: &InitialMembers,
+) -> Result<(Running, MemberId), StartError> {
+    if initial.cluster.len() < 2 {
         let text = "cannot fetch cluster info from peer urls: --initial-cluster lists no other member";
         return Err(StartError::invalid_config(text.to_owned()));
     }
-    let mut log = Waits::new("joining waits for the cluster");
+    let mut log = ProgressLog::new("joining waits for the cluster");
     loop {
-        match ask_anyone(shared, roll).await {
+        match ask_anyone(local, initial).await {
             Ok(running) => {
-                if let Some(me) = added_here(roll, &running) {
+                if let Some(me) = added_here(initial, &running) {
                     return Ok((running, me));
                 }
                 // Whoever told that may lag, and have yet to hear of this member.
-                for other in ask_everyone(shared, roll).await {
-                    if let Some(me) = added_here(roll, &other) {
+                for other in ask_everyone(local, initial).await {
+                    if let Some(me) = added_here(initial, &other) {
                         return Ok((other, me));
                     }
                 }
-                let me = match_members(shared, roll, &running).await?;
+                let me = match_members(local, initial, &running).await?;
                 return Ok((running, me));
             }
             Err(waiting) => {
                 let reason = "waits for the member list of the cluster that it joins";
-                log.tell(shared, ServerState::Starting, reason, waiting);
+                log.report(local, ServerState::Starting, reason, waiting);
             }
         }
         sleep(PAUSE).await;
@@ -124,10 +131,10 @@ async fn find_place(shared: &Arc<Shared>, roll: &Roll) -> Result<(Running, Membe
 }
 
 /// The member list of the first listed peer that tells one.
-async fn ask_anyone(shared: &Arc<Shared>, roll: &Roll) -> Result<Running, Vec<Waiting>> {
+async fn ask_anyone(local: &Arc<LocalMember>, initial: &InitialMembers) -> Result<Running, Vec<Waiting>> {
     let mut silent = Vec::new();
-    for (name, urls) in others(roll) {
-        match ask_peer(shared, name, urls).await {
+    for (name, urls) in others(initial) {
+        match ask_peer(local, name, urls).await {
             Ok(running) => return Ok(running),
             Err(waiting) => silent.extend(waiting),
         }
@@ -136,20 +143,20 @@ async fn ask_anyone(shared: &Arc<Shared>, roll: &Roll) -> Result<Running, Vec<Wa
 }
 
 /// The member lists of all listed peers that tell one.
-async fn ask_everyone(shared: &Arc<Shared>, roll: &Roll) -> Vec<Running> {
-    let asked = others(roll).map(|(name, urls)| ask_peer(shared, name, urls));
+async fn ask_everyone(local: &Arc<LocalMember>, initial: &InitialMembers) -> Vec<Running> {
+    let asked = others(initial).map(|(name, urls)| ask_peer(local, name, urls));
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-fn others(roll: &Roll) -> impl Iterator<Item = (&str, &[HostUrl])> {
-    roll.cluster.iter().filter(|(name, _)| *name != roll.name)
+fn others(initial: &InitialMembers) -> impl Iterator<Item = (&str, &[HostUrl])> {
+    initial.cluster.iter().filter(|(name, _)| *name != initial.name)
 }
 
 /// By the first of its URLs that answers.
-async fn ask_peer(shared: &Shared, name: &str, urls: &[HostUrl]) -> Result<Running, Vec<Waiting>> {
+async fn ask_peer(local: &LocalMember, name: &str, urls: &[HostUrl]) -> Result<Running, Vec<Waiting>> {
     let mut silent = Vec::new();
     for url in urls {
-        match ask_members(shared, url).await {
+        match ask_members(local, url).await {
             Ok(running) => return Ok(running),
             Err(why) => {
                 let waiting = Waiting::new(MemberId(0), name, vec![url.to_string()], why);
@@ -160,8 +167,8 @@ async fn ask_peer(shared: &Shared, name: &str, urls: &[HostUrl]) -> Result<Runni
     Err(silent)
 }
 
-async fn ask_members(shared: &Shared, url: &HostUrl) -> Result<Running, String> {
-    let response = shared.http.ask(url, Method::GET, MEMBERS_PATH, Bytes::new(), LIST_WITHIN).await?;
+async fn ask_members(local: &LocalMember, url: &HostUrl) -> Result<Running, String> {
+    let response = local.http.ask(url, Method::GET, MEMBERS_PATH, Bytes::new(), LIST_WITHIN).await?;
     if response.status != 200 {
         return Err(String::from_utf8_lossy(&response.body).trim().to_owned());
     }
@@ -182,8 +189,9 @@ async fn ask_members(shared: &Shared, url: &HostUrl) -> Result<Running, String> 
 
 /// The member that was added for this very place and never ran. Others may have come and gone since the flags were
 /// written, which etcd refuses.
-fn added_here(roll: &Roll, running: &Running) -> Option<MemberId> {
-    let own: BTreeSet<String> = roll.cluster.urls_of(&roll.name)?.iter().map(ToString::to_string).collect();
+fn added_here(initial: &InitialMembers, running: &Running) -> Option<MemberId> {
+    let own: BTreeSet<String> =
+        initial.cluster.urls_of(&initial.name)?.iter().map(ToString::to_string).collect();
     let is_here = |member: &&Member| {
         let urls = member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok());
         !member.has_started() && urls.map(|url| url.to_string()).collect::<BTreeSet<_>>() == own
@@ -192,8 +200,12 @@ fn added_here(roll: &Roll, running: &Running) -> Option<MemberId> {
 }
 
 /// etcd's comparison of `--initial-cluster` with the list: as many members, each found by its URLs.
-async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Result<MemberId, StartError> {
-    let listed = &roll.cluster;
+async fn match_members(
+    local: &LocalMember,
+    initial: &InitialMembers,
+    running: &Running,
+) -> Result<MemberId, StartError> {
+    let listed = &initial.cluster;
     let shown: Vec<String> =
         running.members.iter().map(|member| format!("{} {:?}", member.id, member.peer_urls)).collect();
     let refused = |why: &str| {
@@ -212,7 +224,7 @@ async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Resul
         let mut found = None;
         let mut problem = "none".to_owned();
         for (name, candidate) in listed.iter() {
-            match shared.http.same_places(&urls, candidate).await {
+            match local.http.same_places(&urls, candidate).await {
                 Ok(true) => found = Some(name),
                 Ok(false) => {}
                 Err(error) => problem = error,
@@ -224,7 +236,7 @@ async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Resul
                 member.id, member.peer_urls
             )));
         };
-        if name == roll.name {
+        if name == initial.name {
             me = Some(member.id);
         }
     }
@@ -232,30 +244,30 @@ async fn match_members(shared: &Shared, roll: &Roll, running: &Running) -> Resul
 }
 
 /// Tells the cluster's members that this disk is the one, until enough of them have noted it.
-async fn be_noted(shared: &Arc<Shared>, roll: &Roll) -> Result<(), StartError> {
-    let mut log = Waits::new("joining waits for the cluster's members");
+async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers) -> Result<(), StartError> {
+    let mut log = ProgressLog::new("joining waits for the cluster's members");
     loop {
-        match ask_anyone(shared, roll).await {
+        match ask_anyone(local, initial).await {
             Ok(running) => {
-                if let Some(done) = be_noted_once(shared, &running, &mut log).await? {
+                if let Some(done) = try_register(local, &running, &mut log).await? {
                     return Ok(done);
                 }
             }
             Err(waiting) => {
                 let reason = "waits for the member list of the cluster that it joins";
-                log.tell(shared, ServerState::Starting, reason, waiting);
+                log.report(local, ServerState::Starting, reason, waiting);
             }
         }
         sleep(PAUSE).await;
     }
 }
 
-async fn be_noted_once(
-    shared: &Arc<Shared>,
+async fn try_register(
+    local: &Arc<LocalMember>,
     running: &Running,
-    log: &mut Waits,
+    log: &mut ProgressLog,
 ) -> Result<Option<()>, StartError> {
-    let Some(mine) = shared.document() else { return Ok(None) };
+    let Some(mine) = local.document() else { return Ok(None) };
     let others: Vec<&Member> = running.members.iter().filter(|member| member.id != mine.me).collect();
     let ask = |member: &&Member| {
         let hello = Hello {
@@ -270,23 +282,23 @@ async fn be_noted_once(
         };
         let urls = member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()).collect();
         let peer = Planned { id: member.id, peer_urls: urls };
-        let shared = shared.clone();
-        async move { (peer.id, say_hello(&shared, &peer, &hello).await) }
+        let local = local.clone();
+        async move { (peer.id, say_hello(&local, &peer, &hello).await) }
     };
     let heard: BTreeMap<MemberId, Heard> = join_all(others.iter().map(ask)).await.into_iter().collect();
     match handshake::judge_joining(&mine, &running.members, &heard) {
         Verdict::Join { .. } | Verdict::Form(_) | Verdict::Follow(_) => {
-            settle(shared)?;
+            settle(local)?;
             return Ok(Some(()));
         }
         Verdict::DuplicateName(why) => return Err(StartError::Refused(ReasonCode::DuplicateName, why)),
         Verdict::StayOut(missing) => {
             let reason = "the cluster does not take this disk";
-            log.report_rejected(shared, reason, waiting(&missing, &running.members));
+            log.report_rejected(local, reason, waiting(&missing, &running.members));
         }
         Verdict::Wait(missing) => {
             let reason = "waits until a majority of the cluster's voters has noted it";
-            log.tell(shared, ServerState::Starting, reason, waiting(&missing, &running.members));
+            log.report(local, ServerState::Starting, reason, waiting(&missing, &running.members));
         }
     }
     Ok(None)

@@ -1,9 +1,11 @@
-//! How a member comes to a cluster: disk and flags -> [`Begin`] -> `roll` (who the members are, from the
-//! flags, a discovery service or SRV records) -> found or join -> [`Identity`].
+//! Cluster bootstrap: turns a data directory and flags into a member's [`Identity`].
 //!
-//! What is decided is pure (`begin`, `discovery/roster`, `srv::judge`, `handshake`); `discovery`, `srv`, `found` and `join` ask
-//! services and peers and carry it out; `routes` answers them. An empty disk never founds a second cluster, and a member ID that has once started
-//! never starts again from an empty disk: `handshake` says why that holds.
+//! 1. `start_action` decides whether the member restarts, creates a cluster or joins one.
+//! 2. `source` gets the initial member list from the flags, from `discovery` or from `srv` records.
+//! 3. `new_cluster` or `join` runs the `handshake` with those members. `routes` serves the other side of it.
+//!
+//! An empty data directory never creates a second cluster, and a member ID that has started once never starts
+//! again without its data. `handshake` explains why. After quorum loss, `recover` forces a new cluster.
 
 mod start_action;
 pub mod discovery;
@@ -15,7 +17,9 @@ mod handshake;
 mod identity;
 pub mod ids;
 mod initial_cluster;
+mod initial_members;
 mod join;
+mod progress;
 mod offline;
 mod peer_http;
 mod recover;
@@ -34,18 +38,17 @@ use axum::Router;
 
 use error::StartError;
 pub use error::{DiskError, Error};
-pub use first_start::{ClusterState, FirstStart, Recover, Source};
+pub use first_start::{ClusterState, FirstStart, Recover, Source, SrvSource};
 pub use identity::Identity;
 pub use initial_cluster::InitialCluster;
+use initial_members::InitialMembers;
+use local_member::LocalMember;
 pub use local_member::Running;
-use local_member::Shared;
-use new_cluster::Founded;
+use new_cluster::BootstrapOutcome;
 pub use offline::{Offline, OfflineError};
 use recover::Copies;
 pub use report::Standing;
-use source::Roll;
-pub use srv::SrvSource;
-use start_action::{Begin, begin};
+use start_action::{StartAction, choose_action};
 
 use kvorum_client::{MemberState, Names, ServerState};
 use kvorum_core::feature::MemberLevels;
@@ -55,29 +58,28 @@ use kvorum_storage::DataDir;
 use kvorum_telemetry::health::Facts;
 use parking_lot::Mutex;
 
-/// The data from before a recovery go at the first start that is so long after it.
-const COPY_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A pre-recovery backup is deleted at the first start after this time.
+const BACKUP_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// A member on its way into a cluster, and what it tells others meanwhile and afterwards.
+/// Brings a member into its cluster, and reports the member's state before and after that.
 pub struct Founding {
-    shared: Arc<Shared>,
+    local: Arc<LocalMember>,
     first: FirstStart,
     /// The code of the last [`Error::Refused`] from [`Founding::identity`].
     refusal_code: Mutex<Option<ReasonCode>>,
 }
 
 impl Founding {
-    /// Reads who this member is. Nothing is decided yet; the routes answer from now on.
+    /// Reads the member's identity file. The routes can be served from then on.
     pub fn new(first: FirstStart, data: &DataDir, names: Names) -> Result<Founding, Error> {
-        let shared = Shared::open(data, names)?.told(&first);
-        Ok(Founding { shared: Arc::new(shared), first, refusal_code: Mutex::default() })
+        let local = LocalMember::open(data, names)?.with_flags(&first);
+        Ok(Founding { local: Arc::new(local), first, refusal_code: Mutex::default() })
     }
 
-    /// Finds out who this member is, and in which cluster; durable when it returns. Waits as long as it takes,
-    /// for ever where the disk must stay out; the report says for what.
+    /// Creates, joins or resumes the cluster and returns the durable identity. Never returns if the data is unusable.
     ///
     /// # Errors
-    /// [`Error::Refused`] for mistakes that no waiting mends, [`Error::Disk`], [`Error::Recovery`].
+    /// [`Error::Refused`] if waiting cannot help, [`Error::Disk`] or [`Error::Recovery`] after an I/O error.
     pub async fn identity(&self) -> Result<Identity, Error> {
         let identity = self.establish_identity().await;
         if let Err(StartError::Refused(code, _)) = &identity {
@@ -87,18 +89,18 @@ impl Founding {
     }
 
     async fn establish_identity(&self) -> Result<Identity, StartError> {
-        if self.shared.check_release().is_err() {
+        if self.local.check_release().is_err() {
             self.refuse_newer_data().await;
         }
-        let document = self.shared.document();
-        let owner = self.shared.owner()?;
-        let action = begin(document.as_ref(), owner.as_ref(), self.first.state);
+        let document = self.local.document();
+        let owner = self.local.owner()?;
+        let action = choose_action(document.as_ref(), owner.as_ref(), self.first.state);
         // An ordinary restart changes no file before Raft has read the data, so it needs no scan of its own.
-        if !matches!(action, Begin::Start(_)) {
+        if !matches!(action, StartAction::Start(_)) {
             self.refuse_newer_data().await;
         }
         match action {
-            Begin::Start(_) => {
+            StartAction::Start(_) => {
                 let name = document.as_ref().map(|document| &document.name);
                 if let Some(reason) = name.and_then(|name| self.first.is_of_another(name)) {
                     self.stay_out(&reason).await;
@@ -109,42 +111,42 @@ impl Founding {
                 self.recover().await?;
                 self.remove_expired_backup().await;
             }
-            Begin::StayOut(reason) => self.stay_out(&reason).await,
-            Begin::Found | Begin::Finish { .. } | Begin::Join(_)
+            StartAction::Quarantine(reason) => self.stay_out(&reason).await,
+            StartAction::Bootstrap | StartAction::Finish { .. } | StartAction::Join(_)
                 if matches!(self.first.recover, Recover::With(_)) =>
             {
                 let reason = "a recovery token is given, but no member has started on this disk";
                 self.refuse(ReasonCode::InvalidConfiguration, reason).await;
             }
-            Begin::Found => {
-                let mut roll = source::call(&self.shared, &self.first).await?;
+            StartAction::Bootstrap => {
+                let mut initial = source::resolve(&self.local, &self.first).await?;
                 let founded = loop {
                     // What was half done for the members of before counts for nothing, as after a restart.
                     tokio::select! {
                         biased;
-                        founded = new_cluster::found(&self.shared, &self.first, &roll) => break founded?,
-                        other = source::changed(&self.shared, &self.first, &roll) => roll = other,
-                        never = source::stay_on(&self.shared, &self.first, &roll) => match never {},
+                        founded = new_cluster::bootstrap(&self.local, &self.first, &initial) => break founded?,
+                        other = source::changed(&self.local, &self.first, &initial) => initial = other,
+                        never = source::stay_registered(&self.local, &self.first, &initial) => match never {},
                     }
                 };
-                self.enter(founded, &roll).await?;
+                self.enter(founded, &initial).await?;
             }
-            Begin::Finish { me, plan } => {
-                let begun = Roll::kept(&self.first.name, me, &plan);
+            StartAction::Finish { me, plan } => {
+                let begun = InitialMembers::from_plan(&self.first.name, me, &plan);
                 tokio::select! {
                     biased;
-                    founded = new_cluster::found(&self.shared, &self.first, &begun) => self.enter(founded?, &begun).await?,
-                    other = join::elsewhere(&self.shared, &self.first, &begun) => {
-                        join::join(&self.shared, &other?, None).await?;
+                    founded = new_cluster::bootstrap(&self.local, &self.first, &begun) => self.enter(founded?, &begun).await?,
+                    other = join::wait_for_other_cluster(&self.local, &self.first, &begun) => {
+                        join::join(&self.local, &other?, None).await?;
                     }
                 }
             }
-            Begin::Join(resume) => {
-                let roll = source::call(&self.shared, &self.first).await?;
-                join::join(&self.shared, &roll, resume).await?;
+            StartAction::Join(resume) => {
+                let initial = source::resolve(&self.local, &self.first).await?;
+                join::join(&self.local, &initial, resume).await?;
             }
         }
-        let settled = self.shared.document().and_then(|document| document.identity());
+        let settled = self.local.document().and_then(|document| document.identity());
         settled.ok_or_else(|| {
             StartError::Refused(
                 ReasonCode::DataCorrupt,
@@ -153,10 +155,10 @@ impl Founding {
         })
     }
 
-    async fn enter(&self, founded: Founded, roll: &Roll) -> Result<(), StartError> {
-        let Founded::Invited { cluster, epoch, me } = founded else { return Ok(()) };
+    async fn enter(&self, founded: BootstrapOutcome, initial: &InitialMembers) -> Result<(), StartError> {
+        let BootstrapOutcome::Invited { cluster, epoch, me } = founded else { return Ok(()) };
         tracing::info!(cluster_id = %cluster, local_member_id = %me, "a running cluster expects this member");
-        join::join_invited(&self.shared, roll, cluster, epoch, me).await
+        join::join_invited(&self.local, initial, cluster, epoch, me).await
     }
 
     /// Runs the quorum-loss recovery that the flags request or that an earlier start left unfinished.
@@ -164,9 +166,9 @@ impl Founding {
     /// After a wrong token or a corrupt WAL the member stays up to report it. After an I/O error, such as a full
     /// volume, it exits, and the next start resumes the recovery.
     async fn recover(&self) -> Result<(), StartError> {
-        let (shared, recover) = (self.shared.clone(), self.first.recover.clone());
+        let (local, recover) = (self.local.clone(), self.first.recover.clone());
         let recovered = tokio::task::spawn_blocking(move || {
-            recover::carry_out(&shared, &recover, Copies::WhereThereIsRoom)
+            recover::carry_out(&local, &recover, Copies::WhereThereIsRoom)
         })
         .await;
         match recovered.unwrap_or_else(|error| Err(StartError::Recovery(io::Error::other(error)))) {
@@ -179,11 +181,11 @@ impl Founding {
     }
 
     async fn remove_expired_backup(&self) {
-        if !self.shared.has_backup() {
+        if !self.local.has_backup() {
             return;
         }
         self.refuse_newer_data().await;
-        if let Err(error) = self.shared.original().drop_copy_after(COPY_KEPT_FOR) {
+        if let Err(error) = self.local.original().drop_copy_after(BACKUP_RETENTION) {
             tracing::warn!(%error, "the copy from before a recovery could not be removed");
         }
     }
@@ -191,18 +193,18 @@ impl Founding {
     /// Never returns if a later release wrote the data. The member stays up, because a crash loop would hide
     /// which release it needs.
     async fn refuse_newer_data(&self) {
-        let shared = self.shared.clone();
-        let checked = tokio::task::spawn_blocking(move || shared.check_formats()).await;
+        let local = self.local.clone();
+        let checked = tokio::task::spawn_blocking(move || local.check_formats()).await;
         if let Ok(Err(StartError::Refused(code, reason))) = checked {
             self.report_refusal(code, &reason).await;
         }
     }
 
     /// Reads the position of the data directory for the report. Never returns if a later release wrote the data.
-    async fn look_at_disk(&self) {
+    async fn inspect_data(&self) {
         self.refuse_newer_data().await;
-        let shared = self.shared.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || shared.look_at_disk()).await {
+        let local = self.local.clone();
+        if let Err(error) = tokio::task::spawn_blocking(move || local.inspect_data()).await {
             tracing::error!(%error, "the disk cannot be looked at");
         }
     }
@@ -214,9 +216,9 @@ impl Founding {
 
     /// Keeps the member in state `hold`, or in `refused` if a later release wrote its data. Never returns.
     pub async fn stay_held(&self) {
-        self.look_at_disk().await;
+        self.inspect_data().await;
         let reason = "told to hold by --kvorum-hold; it ends by a start without it";
-        self.shared.set_report(ServerState::Hold, reason, Vec::new());
+        self.local.set_report(ServerState::Hold, reason, Vec::new());
         tracing::warn!(state = ServerState::Hold.as_str(), reason, "the member holds");
         std::future::pending::<()>().await;
     }
@@ -229,12 +231,12 @@ impl Founding {
     }
 
     async fn refuse(&self, code: ReasonCode, reason: &str) -> ! {
-        self.look_at_disk().await;
+        self.inspect_data().await;
         self.report_refusal(code, reason).await
     }
 
     async fn report_refusal(&self, code: ReasonCode, reason: &str) -> ! {
-        self.shared.set_failed(ServerState::Refused, code, reason, Vec::new());
+        self.local.set_failed(ServerState::Refused, code, reason, Vec::new());
         tracing::error!(state = ServerState::Refused.as_str(), reason_code = %code, reason, "the member cannot come to a cluster");
         std::future::pending().await
     }
@@ -245,8 +247,8 @@ impl Founding {
     }
 
     async fn quarantine(&self, reason: &str) -> ! {
-        self.look_at_disk().await;
-        self.shared.set_failed(ServerState::Safe, ReasonCode::DataCorrupt, reason, Vec::new());
+        self.inspect_data().await;
+        self.local.set_failed(ServerState::Safe, ReasonCode::DataCorrupt, reason, Vec::new());
         tracing::error!(
             state = ServerState::Safe.as_str(),
             reason_code = %ReasonCode::DataCorrupt,
@@ -260,65 +262,65 @@ impl Founding {
     /// Returns the levels that Raft starts with, and the hook that raises `readableSince` in `identity.json`.
     #[doc(hidden)]
     pub fn feature_levels(&self) -> FeatureLevels {
-        let MemberLevels { stored, allowed, .. } = self.shared.levels();
-        let shared = self.shared.clone();
-        FeatureLevels { stored, allowed, store: Arc::new(move |level| shared.store_level(level)) }
+        let MemberLevels { stored, allowed, .. } = self.local.levels();
+        let local = self.local.clone();
+        FeatureLevels { stored, allowed, store: Arc::new(move |level| local.store_level(level)) }
     }
 
-    /// Has the data on this disk never be served again, durably, once the member that runs on them is gone.
+    /// Durably quarantines the data directory, so that no later start serves it.
     ///
     /// # Errors
     /// [`Error::Disk`].
     pub async fn withdraw(&self, reason: &str) -> Result<(), Error> {
-        let (shared, reason) = (self.shared.clone(), reason.to_owned());
-        let noted = tokio::task::spawn_blocking(move || shared.withdraw(reason)).await;
+        let (local, reason) = (self.local.clone(), reason.to_owned());
+        let noted = tokio::task::spawn_blocking(move || local.withdraw(reason)).await;
         noted.map_err(|error| Error::Recovery(io::Error::other(error)))?.map_err(Error::Disk)
     }
 
     /// The member no longer runs; its report is bootstrap's own again.
     pub fn stopped(&self) {
-        self.shared.set_stopped();
+        self.local.set_stopped();
     }
 
     /// For the peer port: the handshake and `/members`, from the first moment to the last.
     pub fn peer_routes(&self) -> Router {
-        routes::peer(self.shared.clone())
+        routes::peer(self.local.clone())
     }
 
     /// For the client port: `/kvorum/state`, from the first moment to the last.
     pub fn client_routes(&self) -> Router {
-        routes::client(self.shared.clone())
+        routes::client(self.local.clone())
     }
 
-    /// What probes are told until the member runs.
+    /// Returns the source of probe responses until the member runs.
     pub fn facts(&self) -> Arc<dyn Facts> {
-        Arc::new(facts::Starting { shared: self.shared.clone() })
+        Arc::new(facts::Starting { local: self.local.clone() })
     }
 
     /// From now on the report and the member list are the running member's. While there is no leader, who is
     /// missing is looked up now and then, and logged when it changes.
     pub fn running(&self, running: Running) {
-        self.shared.set_running(running);
-        tokio::spawn(watch_leader(Arc::downgrade(&self.shared)));
+        self.local.set_running(running);
+        tokio::spawn(watch_leader(Arc::downgrade(&self.local)));
     }
 
     /// The report of this moment, as `/kvorum/state` tells it without asking peers.
     pub fn report(&self) -> MemberState {
-        self.shared.own_report()
+        self.local.own_report()
     }
 }
 
-/// How often a member looks whether it has a leader.
-const LEADER_LOOK: Duration = Duration::from_secs(5);
+/// How often a member checks that it has a leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-async fn watch_leader(shared: std::sync::Weak<Shared>) {
+async fn watch_leader(local: std::sync::Weak<LocalMember>) {
     let mut said = String::new();
     loop {
-        tokio::time::sleep(LEADER_LOOK).await;
-        let Some(shared) = shared.upgrade() else { return };
+        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        let Some(local) = local.upgrade() else { return };
         let leaderless =
-            shared.standing().is_some_and(|standing| !standing.has_leader() && !standing.is_removed);
-        let summary = if leaderless { shared.full_report().await.summary() } else { String::new() };
+            local.standing().is_some_and(|standing| !standing.has_leader() && !standing.is_removed);
+        let summary = if leaderless { local.full_report().await.summary() } else { String::new() };
         if leaderless && summary != said {
             tracing::warn!(reason = summary, "no leader");
         }

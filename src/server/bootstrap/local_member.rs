@@ -1,5 +1,4 @@
-//! What the routes and the way into the cluster share: this member's document, its report, and the member
-//! list once there is one.
+//! The local member's identity files and state report, shared by the startup task and the HTTP handlers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,15 +26,15 @@ use super::handshake::{self, Answer, Hello};
 use super::identity::{Document, Owner, Plan, Since, Stage};
 use super::peer_http::PeerHttp;
 use super::report::{self, Standing};
-use super::start_action::{Begin, begin};
+use super::start_action::{StartAction, choose_action};
 
-/// How long a peer may take to say how it is.
+/// The timeout for a peer's state request.
 const STATE_WITHIN: Duration = Duration::from_secs(1);
 
-/// Path of a peer's own report, which asks nobody else.
+/// Serves a member's state without querying its peers.
 pub(super) const OWN_STATE_PATH: &str = "/kvorum/founding/state";
 
-/// What the running server lends: closures, because `bootstrap` does not know who runs.
+/// Callbacks into the running server, which this crate cannot depend on.
 pub struct Running {
     pub standing: Box<dyn Fn() -> Standing + Send + Sync>,
     pub members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
@@ -58,7 +57,7 @@ impl NewerData {
     }
 }
 
-pub(super) struct Shared {
+pub(super) struct LocalMember {
     data: PathBuf,
     identity_path: PathBuf,
     owner_path: PathBuf,
@@ -68,29 +67,29 @@ pub(super) struct Shared {
     newer: OnceLock<NewerData>,
     /// `--kvorum-max-feature-level`.
     allowed_level: FeatureLevel,
-    /// What was read of log and checkpoints where Raft does not run on them.
+    /// The position from the last inspection of the stopped member's files.
     on_disk: RwLock<Position>,
-    /// Told to wait: peers get no promises.
+    /// `--kvorum-hold`: handshakes are not accepted.
     is_held: bool,
-    /// Told to begin the cluster anew, which whoever comes into one has done.
+    /// `--force-new-cluster`. A first start counts as having applied it.
     is_forced: bool,
     document: Mutex<Option<Document>>,
     report: RwLock<MemberState>,
     running: RwLock<Option<Running>>,
-    /// Whether leave was given to found a cluster on this disk.
+    /// Whether this data directory has a bootstrap grant.
     granted: AtomicBool,
-    /// Rung when a peer was met for the first time: whoever waits may go on at once.
+    /// Wakes the bootstrap loop after a new peer or a grant.
     pub(super) met: Notify,
     pub(super) http: PeerHttp,
 }
 
-impl Shared {
-    pub(super) fn open(data: &DataDir, names: Names) -> Result<Shared, DiskError> {
+impl LocalMember {
+    pub(super) fn open(data: &DataDir, names: Names) -> Result<LocalMember, DiskError> {
         let identity_path = data.identity();
         let unread = |source| DiskError::new(&identity_path, source);
         let needs = read_json::<Since>(&identity_path).map_err(unread)?.and_then(Since::needed);
         let document = if needs.is_none() { read_json(&identity_path).map_err(unread)? } else { None };
-        Ok(Shared {
+        Ok(LocalMember {
             data: data.root().to_owned(),
             identity_path,
             owner_path: data.wal().join("owner.json"),
@@ -110,9 +109,9 @@ impl Shared {
         })
     }
 
-    /// The same for a member that was started with these flags.
-    pub(super) fn told(self, first: &FirstStart) -> Shared {
-        Shared {
+    /// Applies the server's flags. Offline tools have none.
+    pub(super) fn with_flags(self, first: &FirstStart) -> LocalMember {
+        LocalMember {
             is_held: first.hold,
             is_forced: first.recover == Recover::Forced,
             allowed_level: first.max_feature_level,
@@ -165,7 +164,7 @@ impl Shared {
         .map_err(DiskError::into_io)?
     }
 
-    /// None also while the disk is beyond us.
+    /// Returns the contents of `identity.json`, or `None` if it is missing or the data is too new.
     pub(super) fn document(&self) -> Option<Document> {
         self.document.lock().clone()
     }
@@ -230,11 +229,10 @@ impl Shared {
         Ok(answer)
     }
 
-    /// Gives leave to found a cluster on the disk of this name, and on no other. Founders follow the first of them
-    /// that forms, so leave may come to one that has formed by then: it is taken all the same.
+    /// Accepts a bootstrap grant for the data directory with ID `disk`, even if bootstrap has just completed.
     ///
     /// # Errors
-    /// Names the disk that is here.
+    /// Fails if the ID differs or the member is not an initial member.
     pub(super) fn grant(&self, disk: &str) -> Result<(), String> {
         let document = self.document();
         let founder = document.as_ref().filter(|document| {
@@ -255,8 +253,8 @@ impl Shared {
             .is_some_and(|document| plan.others(document.me).all(|other| document.seen(other.id).is_some()))
     }
 
-    /// Another life of the disk begins, and leave was given to the one before.
-    pub(super) fn take_leave_back(&self) {
+    /// Drops the grant, because the data directory gets a new ID.
+    pub(super) fn revoke_grant(&self) {
         self.granted.store(false, Ordering::Release);
     }
 
@@ -286,21 +284,21 @@ impl Shared {
     }
 
     fn publish(&self, report: MemberState) {
-        let position = self.identified(self.on_disk.read().clone());
+        let position = self.with_identity(self.on_disk.read().clone());
         *self.report.write() = MemberState { position, ..report };
     }
 
     /// Reads the whole data directory, without changing it, and includes its position in later reports.
     /// Call [`Self::check_formats`] first, because newer data would look corrupt here.
-    pub(super) fn look_at_disk(&self) -> Position {
-        let position = self.fitting(self.identified(raft::inspect(&self.wal, &self.snap)));
+    pub(super) fn inspect_data(&self) -> Position {
+        let position = self.with_mismatch(self.with_identity(raft::inspect(&self.wal, &self.snap)));
         self.on_disk.write().clone_from(&position);
         position
     }
 
-    /// The position as that of a disk whose parts have to belong together: a log that is gone reads as an empty one.
-    fn fitting(&self, position: Position) -> Position {
-        match self.contradiction() {
+    /// Marks the position as damaged if the files do not belong together. A missing WAL would look empty.
+    fn with_mismatch(&self, position: Position) -> Position {
+        match self.mismatch() {
             Some(reason) if position.is_whole() => Position { checksum: reason, ..position },
             Some(_) => Position { salvageable: false, ..position },
             None => position,
@@ -311,18 +309,21 @@ impl Shared {
     pub(super) fn unfit(&self) -> Option<String> {
         let has_started = self.document().is_some_and(|document| document.has_started());
         let unstarted = (!has_started).then(|| "no member has started on this disk".to_owned());
-        self.contradiction().or(unstarted)
+        self.mismatch().or(unstarted)
     }
 
-    /// Why nobody may go on with what is on this disk: parts of it are gone, or do not belong together.
-    fn contradiction(&self) -> Option<String> {
+    /// Returns why the files are unusable, if some are missing or belong to another member.
+    fn mismatch(&self) -> Option<String> {
         let owner = match self.owner() {
             Ok(owner) => owner,
             Err(error) => return Some(error.to_string()),
         };
-        match begin(self.document().as_ref(), owner.as_ref(), ClusterState::Existing) {
-            Begin::StayOut(reason) => Some(reason),
-            Begin::Start(_) | Begin::Found | Begin::Finish { .. } | Begin::Join(_) => None,
+        match choose_action(self.document().as_ref(), owner.as_ref(), ClusterState::Existing) {
+            StartAction::Quarantine(reason) => Some(reason),
+            StartAction::Start(_)
+            | StartAction::Bootstrap
+            | StartAction::Finish { .. }
+            | StartAction::Join(_) => None,
         }
     }
 
@@ -340,13 +341,13 @@ impl Shared {
         entries.any(|entry| entry.file_name().to_string_lossy().starts_with("before-"))
     }
 
-    /// Makes the log on this disk begin anew.
+    /// Rewrites the WAL for a single-member cluster.
     pub(super) fn begin_anew(&self, anew: &raft::Anew) -> io::Result<()> {
         raft::begin_anew(&self.wal, &self.snap, anew)
     }
 
-    /// The position with who this member is.
-    fn identified(&self, position: Position) -> Position {
+    /// Adds the member's identity to `position`.
+    fn with_identity(&self, position: Position) -> Position {
         match self.document.lock().as_ref() {
             Some(document) => Position {
                 salvageable: position.salvageable
@@ -388,20 +389,20 @@ impl Shared {
 
     pub(super) fn standing(&self) -> Option<Standing> {
         let standing = self.running.read().as_ref().map(|running| (running.standing)())?;
-        Some(Standing { position: self.identified(standing.position), ..standing })
+        Some(Standing { position: self.with_identity(standing.position), ..standing })
     }
 
-    /// What this member knows by itself.
+    /// Returns the member's state without querying its peers.
     pub(super) fn own_report(&self) -> MemberState {
         let report = match (self.standing(), self.members()) {
             (Some(standing), Some(members)) => report::running(&standing, &members, &BTreeMap::new()),
             _ => {
-                let told = self.report.read().clone();
+                let last = self.report.read().clone();
                 // What is on the disk may have moved since the reason was told.
-                let position = self.identified(told.position.clone());
+                let position = self.with_identity(last.position.clone());
                 let needs_release =
                     self.newer.get().map(|newer| newer.release.to_string()).unwrap_or_default();
-                MemberState { position, needs_release, ..told }
+                MemberState { position, needs_release, ..last }
             }
         };
         self.with_levels(report)
@@ -411,7 +412,7 @@ impl Shared {
         MemberState { member_levels: self.levels(), ..report }
     }
 
-    /// The same, and without a leader also what the peers say of themselves.
+    /// Returns the member's state. If there is no leader, also queries the peers to explain why.
     pub(super) async fn full_report(self: &Arc<Self>) -> MemberState {
         let (Some(standing), Some(members)) = (self.standing(), self.members()) else {
             return self.own_report();

@@ -9,12 +9,12 @@ use kvorum_storage::{DataDir, OpenError};
 
 use super::error::Error;
 use super::first_start::Recover;
-use super::local_member::Shared;
+use super::local_member::LocalMember;
 use super::recover::{self, Copies};
 
 /// A disk held by this process.
 pub struct Offline {
-    shared: Shared,
+    local: LocalMember,
     _data: DataDir,
 }
 
@@ -26,15 +26,15 @@ impl Offline {
     /// what cannot be read.
     pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Offline, OfflineError> {
         let data = DataDir::open(data_dir, wal_dir)?;
-        let shared = Shared::open(&data, Names::default()).map_err(Error::from)?;
-        shared.check_formats().map_err(Error::from)?;
-        Ok(Offline { shared, _data: data })
+        let local = LocalMember::open(&data, Names::default()).map_err(Error::from)?;
+        local.check_formats().map_err(Error::from)?;
+        Ok(Offline { local, _data: data })
     }
 
     /// Where the disk stands. What keeps a member from starting on it is told as what is wrong with the disk.
     pub fn position(&self) -> Position {
-        let position = self.shared.look_at_disk();
-        match self.shared.unfit() {
+        let position = self.local.inspect_data();
+        match self.local.unfit() {
             Some(reason) if position.is_whole() => Position { checksum: reason, ..position },
             _ => position,
         }
@@ -42,12 +42,12 @@ impl Offline {
 
     /// Which life of the cluster the disk belongs to.
     pub fn epoch(&self) -> Epoch {
-        self.shared.document().map(|document| document.epoch).unwrap_or_default()
+        self.local.document().map(|document| document.epoch).unwrap_or_default()
     }
 
     /// The token by which this disk was to begin anew, where that has not ended yet.
     pub fn unfinished(&self) -> Option<Token> {
-        Some(self.shared.document()?.recovery?.token)
+        Some(self.local.document()?.recovery?.token)
     }
 
     /// Copies all that is on this disk into a folder `before-NAME` within it, and says where that is.
@@ -55,7 +55,7 @@ impl Offline {
     /// # Errors
     /// As [`kvorum_storage::Original::copy`].
     pub fn copy(&self, name: &str) -> io::Result<PathBuf> {
-        self.shared.original().copy(name)
+        self.local.original().copy(name)
     }
 
     /// Begins the cluster anew on this disk, alone, or ends what was begun; a token that was used already does nothing.
@@ -63,8 +63,8 @@ impl Offline {
     /// # Errors
     /// [`Error::Refused`] when the token was made for another disk or another state of this one.
     pub fn begin_anew(&self, token: &Token) -> Result<(), Error> {
-        match self.shared.unfit() {
-            None => recover::carry_out(&self.shared, &Recover::With(token.clone()), Copies::No)
+        match self.local.unfit() {
+            None => recover::carry_out(&self.local, &Recover::With(token.clone()), Copies::No)
                 .map_err(Error::from),
             Some(reason) => Err(Error::Refused(reason)),
         }

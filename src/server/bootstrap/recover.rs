@@ -14,7 +14,7 @@ use kvorum_raft::Anew;
 use super::error::StartError;
 use super::first_start::Recover;
 use super::identity::{Document, Pending};
-use super::local_member::Shared;
+use super::local_member::LocalMember;
 
 /// What a start does before the member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,24 +110,24 @@ pub(super) enum Copies {
 ///
 /// # Errors
 /// [`StartError::Refused`] if the token does not match or a later release wrote the data. No file is changed then.
-pub(super) fn carry_out(shared: &Shared, recover: &Recover, copies: Copies) -> Result<(), StartError> {
-    if shared.document().is_some_and(|document| order(&document, recover) != Order::Nothing) {
-        shared.check_formats()?;
+pub(super) fn carry_out(local: &LocalMember, recover: &Recover, copies: Copies) -> Result<(), StartError> {
+    if local.document().is_some_and(|document| order(&document, recover) != Order::Nothing) {
+        local.check_formats()?;
     }
     loop {
-        let Some(document) = shared.document() else { return Ok(()) };
+        let Some(document) = local.document() else { return Ok(()) };
         match order(&document, recover) {
             Order::Nothing => return Ok(()),
-            Order::Forget => replace(shared, Document { is_forced: false, ..document })?,
+            Order::Forget => replace(local, Document { is_forced: false, ..document })?,
             Order::Finish(pending) => {
-                operate(shared, &pending)?;
-                replace(shared, Document { recovery: None, ..document })?;
+                operate(local, &pending)?;
+                replace(local, Document { recovery: None, ..document })?;
                 let token = &pending.token;
                 tracing::warn!(epoch = %token.epoch, last = %token.last, bump = token.bump,
                     "the cluster begins anew on this disk alone: all its members but this one are removed");
             }
             Order::With(token) => {
-                let position = shared.look_at_disk();
+                let position = local.inspect_data();
                 let code = if position.is_whole() {
                     ReasonCode::InvalidConfiguration
                 } else {
@@ -135,11 +135,11 @@ pub(super) fn carry_out(shared: &Shared, recover: &Recover, copies: Copies) -> R
                 };
                 let pending = prepare(&document, &position, &token)
                     .map_err(|message| StartError::Refused(code, message))?;
-                copy(shared, &pending, copies);
-                replace(shared, begun(document, pending, false))?;
+                copy(local, &pending, copies);
+                replace(local, begun(document, pending, false))?;
             }
             Order::Force => {
-                let position = shared.look_at_disk();
+                let position = local.inspect_data();
                 if !position.is_whole() {
                     return Err(StartError::Refused(
                         ReasonCode::DataCorrupt,
@@ -152,8 +152,8 @@ pub(super) fn carry_out(shared: &Shared, recover: &Recover, copies: Copies) -> R
                 }
                 let token = forced(&document, &position, random_plan()?);
                 let pending = prepare(&document, &position, &token).map_err(StartError::invalid_config)?;
-                copy(shared, &pending, copies);
-                replace(shared, begun(document, pending, true))?;
+                copy(local, &pending, copies);
+                replace(local, begun(document, pending, true))?;
             }
         }
     }
@@ -164,11 +164,11 @@ fn begun(document: Document, pending: Pending, is_forced: bool) -> Document {
 }
 
 /// A disk that cannot be copied is what is left of the data all the same, so that does not end it.
-fn copy(shared: &Shared, pending: &Pending, copies: Copies) {
+fn copy(local: &LocalMember, pending: &Pending, copies: Copies) {
     let Some(plan) = pending.token.epoch.plan().filter(|_| copies == Copies::WhereThereIsRoom) else {
         return;
     };
-    match shared.original().copy_if_there_is_room(plan.as_str()) {
+    match local.original().copy_if_there_is_room(plan.as_str()) {
         Ok(Some(place)) => {
             tracing::info!(copy = %place.display(), "the data were copied before they are changed")
         }
@@ -177,15 +177,15 @@ fn copy(shared: &Shared, pending: &Pending, copies: Copies) {
     }
 }
 
-fn replace(shared: &Shared, document: Document) -> Result<(), StartError> {
-    shared.update(|_| ((), Some(document)))?;
+fn replace(local: &LocalMember, document: Document) -> Result<(), StartError> {
+    local.update(|_| ((), Some(document)))?;
     Ok(())
 }
 
-fn operate(shared: &Shared, pending: &Pending) -> Result<(), StartError> {
+fn operate(local: &LocalMember, pending: &Pending) -> Result<(), StartError> {
     let Token { member, last, bump, .. } = pending.token;
     let anew = Anew { me: member, last, term: pending.term, bump };
-    shared.begin_anew(&anew).map_err(StartError::Recovery)
+    local.begin_anew(&anew).map_err(StartError::Recovery)
 }
 
 fn random_plan() -> Result<PlanId, StartError> {

@@ -13,31 +13,31 @@ use kvorum_telemetry::http_guard::plain;
 use serde_json::json;
 
 use super::handshake::Hello;
-use super::local_member::{OWN_STATE_PATH, Shared};
+use super::local_member::{LocalMember, OWN_STATE_PATH};
 
 pub(super) const HELLO_PATH: &str = "/kvorum/founding/hello";
 pub(super) const MEMBERS_PATH: &str = "/members";
 pub(super) const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
 pub(super) const EPOCH_HEADER: &str = "x-kvorum-epoch";
 
-pub(super) fn peer(shared: Arc<Shared>) -> Router {
+pub(super) fn peer(local: Arc<LocalMember>) -> Router {
     Router::new()
         .route(HELLO_PATH, post(hello))
         .route(OWN_STATE_PATH, get(own_state))
         .route(MEMBERS_PATH, any(members))
-        .with_state(shared)
+        .with_state(local)
 }
 
-pub(super) fn client(shared: Arc<Shared>) -> Router {
+pub(super) fn client(local: Arc<LocalMember>) -> Router {
     Router::new()
         .route("/kvorum/state", get(state))
         .route("/kvorum/founding/grant/{disk}", post(grant))
-        .with_state(shared)
+        .with_state(local)
 }
 
 /// The note has to be on disk before the answer goes out, and syncing must not hold up other requests.
-async fn hello(State(shared): State<Arc<Shared>>, Json(hello): Json<Hello>) -> Response {
-    let answered = tokio::task::spawn_blocking(move || shared.answer(&hello)).await;
+async fn hello(State(local): State<Arc<LocalMember>>, Json(hello): Json<Hello>) -> Response {
+    let answered = tokio::task::spawn_blocking(move || local.answer(&hello)).await;
     match answered {
         Ok(Ok(answer)) => Json(answer).into_response(),
         Ok(Err(error)) => {
@@ -48,30 +48,30 @@ async fn hello(State(shared): State<Arc<Shared>>, Json(hello): Json<Hello>) -> R
     }
 }
 
-async fn own_state(State(shared): State<Arc<Shared>>) -> Json<MemberState> {
-    Json(shared.own_report())
+async fn own_state(State(local): State<Arc<LocalMember>>) -> Json<MemberState> {
+    Json(local.own_report())
 }
 
 /// Leave to found a cluster on a disk, from whoever knows that it is to be a new one.
-async fn grant(State(shared): State<Arc<Shared>>, Path(disk): Path<String>) -> Response {
-    match shared.grant(&disk) {
+async fn grant(State(local): State<Arc<LocalMember>>, Path(disk): Path<String>) -> Response {
+    match local.grant(&disk) {
         Ok(()) => plain(StatusCode::OK, "granted\n"),
         Err(why) => plain(StatusCode::CONFLICT, format!("{why}\n")),
     }
 }
 
 /// The reason alone tells all here: people and tools that show one line show this one.
-async fn state(State(shared): State<Arc<Shared>>) -> Json<MemberState> {
-    let report = shared.full_report().await;
+async fn state(State(local): State<Arc<LocalMember>>) -> Json<MemberState> {
+    let report = local.full_report().await;
     Json(MemberState { reason: report.summary(), ..report })
 }
 
 /// The member list in etcd's JSON. Before there is one, tools that poll are told to come again.
-async fn members(State(shared): State<Arc<Shared>>, method: Method) -> Response {
+async fn members(State(local): State<Arc<LocalMember>>, method: Method) -> Response {
     if method != Method::GET {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     }
-    let (Some(document), Some(members)) = (shared.document(), shared.members()) else {
+    let (Some(document), Some(members)) = (local.document(), local.members()) else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "the member has not started yet\n");
     };
     let list: Vec<serde_json::Value> = members.iter().map(as_etcd).collect();

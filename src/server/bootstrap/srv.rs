@@ -1,8 +1,7 @@
-//! DNS SRV: the members stand in `_etcd-server._tcp.DOMAIN` and `_etcd-server-ssl._tcp.DOMAIN`.
+//! DNS discovery from the SRV records `_etcd-server._tcp.DOMAIN` and `_etcd-server-ssl._tcp.DOMAIN`.
 //!
-//! look up (targets, and which of them is this member) -> [`judge`] (pure) -> the members, or what is waited for.
-//! Records do not say how many members there are, and a partial answer would make another plan: so a size
-//! can be given, and nothing comes of targets that did not stand the same in two look-ups.
+//! A partial response would give the wrong member list. The records are therefore used only if two consecutive
+//! lookups agree and their number matches `--kvorum-discovery-size`, if that is set.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,12 +12,12 @@ use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 
 use super::error::StartError;
-use super::first_start::FirstStart;
+use super::first_start::{FirstStart, SrvSource};
 use super::initial_cluster::InitialCluster;
-use super::local_member::Shared;
-use super::new_cluster::Waits;
+use super::initial_members::InitialMembers;
+use super::local_member::LocalMember;
+use super::progress::ProgressLog;
 use super::report::ServerState;
-use super::source::Roll;
 
 /// Between two look-ups.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -26,17 +25,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The same while the members that were found meet each other.
 const PAUSE_AFTERWARDS: Duration = Duration::from_secs(3);
 
-/// `--discovery-srv` and its companions.
-#[derive(Clone, Debug)]
-pub struct SrvSource {
-    pub domain: String,
-    /// Ending of the service's name; empty: none.
-    pub suffix: String,
-}
-
 /// One look-up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct SrvRecords {
     /// What the records point at, under the scheme of their service.
     targets: BTreeSet<HostUrl>,
     /// Those of them that are this member.
@@ -45,7 +36,7 @@ struct Seen {
 
 /// What a look-up means.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Look {
+enum SrvVerdict {
     Complete(InitialCluster),
     /// May change yet.
     Wait(String),
@@ -55,29 +46,29 @@ enum Look {
 
 /// Looks until the records are complete, at most as long as the flags allow.
 pub(super) async fn look_up(
-    shared: &Arc<Shared>,
+    local: &Arc<LocalMember>,
     first: &FirstStart,
     source: &SrvSource,
-) -> Result<Roll, StartError> {
+) -> Result<InitialMembers, StartError> {
     let since = Instant::now();
-    let mut waits = Waits::new("discovery waits for SRV records");
+    let mut waits = ProgressLog::new("discovery waits for SRV records");
     let mut before = None;
     loop {
-        let look = match ask(shared, first, source).await {
+        let look = match ask(local, first, source).await {
             Ok(seen) => {
-                let look = judge(first, source, before.as_ref(), &seen);
+                let look = evaluate(first, source, before.as_ref(), &seen);
                 before = Some(seen);
                 look
             }
-            Err(unanswered) => Look::Wait(unanswered),
+            Err(unanswered) => SrvVerdict::Wait(unanswered),
         };
         let why = match look {
-            Look::Complete(cluster) => {
+            SrvVerdict::Complete(cluster) => {
                 tracing::info!(discovery_srv = source.domain, cluster = %cluster, "got bootstrap from DNS");
-                return Ok(Roll { name: first.name.clone(), cluster, token: first.token.clone() });
+                return Ok(InitialMembers { name: first.name.clone(), cluster, token: first.token.clone() });
             }
-            Look::Wrong(why) => return Err(StartError::invalid_config(why)),
-            Look::Wait(why) => why,
+            SrvVerdict::Wrong(why) => return Err(StartError::invalid_config(why)),
+            SrvVerdict::Wait(why) => why,
         };
         if since.elapsed() + PAUSE > first.patience {
             return Err(StartError::Refused(
@@ -85,27 +76,32 @@ pub(super) async fn look_up(
                 format!("{why}, and that did not change within {:?}", first.patience),
             ));
         }
-        waits.tell(shared, ServerState::Starting, &why, Vec::new());
+        waits.report(local, ServerState::Starting, &why, Vec::new());
         sleep(PAUSE).await;
     }
 }
 
-/// Goes on looking while the members of `roll` meet, and returns once the records list others, or another of them
+/// Goes on looking while the members of `initial` meet, and returns once the records list others, or another of them
 /// turns out to be this member: one that was wrong and made up the right number is nobody that anybody could meet, and
 /// a name may have led to the address of before. Once all were met, others may have formed already,
 /// and records change nothing any more; nor do fewer of them, where nothing says how many there must be.
-pub(super) async fn changed(shared: &Shared, first: &FirstStart, source: &SrvSource, roll: &Roll) -> Roll {
+pub(super) async fn changed(
+    local: &LocalMember,
+    first: &FirstStart,
+    source: &SrvSource,
+    initial: &InitialMembers,
+) -> InitialMembers {
     let (mut before, mut told) = (None, None);
     loop {
         sleep(PAUSE_AFTERWARDS).await;
-        let Ok(seen) = ask(shared, first, source).await else { continue };
-        if let Look::Complete(cluster) = judge(first, source, before.as_ref(), &seen) {
-            let found = Roll { cluster, ..roll.clone() };
-            let is_whole = first.size.is_some() || found.cluster.len() >= roll.cluster.len();
-            let is_other = (found.plan(), found.me()) != (roll.plan(), roll.me());
+        let Ok(seen) = ask(local, first, source).await else { continue };
+        if let SrvVerdict::Complete(cluster) = evaluate(first, source, before.as_ref(), &seen) {
+            let found = InitialMembers { cluster, ..initial.clone() };
+            let is_whole = first.size.is_some() || found.cluster.len() >= initial.cluster.len();
+            let is_other = (found.plan(), found.me()) != (initial.plan(), initial.me());
             if is_whole && is_other {
                 let (discovery_srv, cluster) = (&source.domain, &found.cluster);
-                if !shared.has_met_all(&roll.plan()) {
+                if !local.has_met_all(&initial.plan()) {
                     tracing::warn!(discovery_srv, %cluster, "DNS lists the members otherwise now");
                     return found;
                 }
@@ -124,11 +120,11 @@ pub(super) async fn changed(shared: &Shared, first: &FirstStart, source: &SrvSou
     }
 }
 
-async fn ask(shared: &Shared, first: &FirstStart, source: &SrvSource) -> Result<Seen, String> {
-    let mut seen = Seen::default();
+async fn ask(local: &LocalMember, first: &FirstStart, source: &SrvSource) -> Result<SrvRecords, String> {
+    let mut seen = SrvRecords::default();
     let own_scheme = first.own_scheme();
     for (scheme, service) in source.services() {
-        let found = match shared.http.names().targets(&service).await {
+        let found = match local.http.names().targets(&service).await {
             Ok(found) => found,
             // Nobody of ours stands there, and where there is no such service the search may end at a server that fails.
             Err(_) if scheme != own_scheme => continue,
@@ -144,7 +140,7 @@ async fn ask(shared: &Shared, first: &FirstStart, source: &SrvSource) -> Result<
     seen.own = own_by_name(&first.advertise_peer, &seen.targets);
     if seen.own.is_empty() {
         for url in &seen.targets {
-            if has_own_address(shared, first, url).await {
+            if has_own_address(local, first, url).await {
                 seen.own.insert(url.clone());
             }
         }
@@ -175,10 +171,10 @@ fn own_by_name(own: &[HostUrl], targets: &BTreeSet<HostUrl>) -> BTreeSet<HostUrl
     if places.len() == 1 { longer } else { BTreeSet::new() }
 }
 
-async fn has_own_address(shared: &Shared, first: &FirstStart, url: &HostUrl) -> bool {
-    let Ok(addresses) = shared.http.addresses(url).await else { return false };
+async fn has_own_address(local: &LocalMember, first: &FirstStart, url: &HostUrl) -> bool {
+    let Ok(addresses) = local.http.addresses(url).await else { return false };
     for own in first.advertise_peer.iter().filter(|own| own.port() == url.port()) {
-        if shared.http.addresses(own).await.is_ok_and(|own| own.iter().any(|ip| addresses.contains(ip))) {
+        if local.http.addresses(own).await.is_ok_and(|own| own.iter().any(|ip| addresses.contains(ip))) {
             return true;
         }
     }
@@ -193,7 +189,12 @@ impl SrvSource {
     }
 }
 
-fn judge(first: &FirstStart, source: &SrvSource, before: Option<&Seen>, seen: &Seen) -> Look {
+fn evaluate(
+    first: &FirstStart,
+    source: &SrvSource,
+    before: Option<&SrvRecords>,
+    seen: &SrvRecords,
+) -> SrvVerdict {
     let own_scheme = first.own_scheme();
     // A place that stands under both services is one member, reached as this one is.
     let has_own_scheme = |url: &HostUrl| {
@@ -207,36 +208,36 @@ fn judge(first: &FirstStart, source: &SrvSource, before: Option<&Seen>, seen: &S
         [own] if own.scheme() != own_scheme => {
             let advertised = first.advertise_peer.iter().map(HostUrl::as_str).collect::<Vec<_>>().join(",");
             let service = if own.scheme() == Scheme::Https { "etcd-server-ssl" } else { "etcd-server" };
-            return Look::Wrong(format!(
+            return SrvVerdict::Wrong(format!(
                 "bootstrap at {own} from DNS for {service} has scheme mismatch with expected peer {advertised}"
             ));
         }
         [one, another, ..] => {
-            return Look::Wait(format!(
+            return SrvVerdict::Wait(format!(
                 "SRV records of {domain} list {one} and {another}, which are both this member; one would be right"
             ));
         }
         _ => {}
     }
     if let Some(url) = targets.iter().find(|url| url.scheme() != Scheme::Http) {
-        return Look::Wrong(format!("SRV target {url} of {domain} is refused: {TLS_LATER}"));
+        return SrvVerdict::Wrong(format!("SRV target {url} of {domain} is refused: {TLS_LATER}"));
     }
     let listed = targets.iter().map(|url| url.authority()).collect::<Vec<_>>().join(",");
     let wanted = first.size.unwrap_or(targets.len().max(1));
     if targets.len() != wanted {
-        return Look::Wait(format!(
+        return SrvVerdict::Wait(format!(
             "SRV records of {domain} list {} members ({listed}), {wanted} would be right",
             targets.len()
         ));
     }
     let [own] = own.as_slice() else {
         let name = &first.name;
-        return Look::Wait(format!(
+        return SrvVerdict::Wait(format!(
             "cannot find local etcd member {name:?} in SRV records of {domain} ({listed})"
         ));
     };
     if before != Some(seen) {
-        return Look::Wait(format!("SRV records of {domain} are looked up once more ({listed})"));
+        return SrvVerdict::Wait(format!("SRV records of {domain} are looked up once more ({listed})"));
     }
     let name = |url: &HostUrl| match url == **own {
         true => first.name.clone(),
@@ -245,8 +246,10 @@ fn judge(first: &FirstStart, source: &SrvSource, before: Option<&Seen>, seen: &S
     };
     let cluster = InitialCluster::from_members(targets.iter().map(|url| (name(url), vec![(*url).clone()])));
     match cluster.len() == targets.len() {
-        true => Look::Complete(cluster),
-        false => Look::Wrong(format!("--name={} is the place of another member of {domain}", first.name)),
+        true => SrvVerdict::Complete(cluster),
+        false => {
+            SrvVerdict::Wrong(format!("--name={} is the place of another member of {domain}", first.name))
+        }
     }
 }
 
@@ -276,24 +279,24 @@ mod tests {
         }
     }
 
-    fn seen(targets: &[&str], own: &[&str]) -> Seen {
+    fn seen(targets: &[&str], own: &[&str]) -> SrvRecords {
         let urls = |texts: &[&str]| texts.iter().map(|text| HostUrl::parse(text).expect("a URL")).collect();
-        Seen { targets: urls(targets), own: urls(own) }
+        SrvRecords { targets: urls(targets), own: urls(own) }
     }
 
     const THREE: [&str; 3] =
         ["http://a.example.com:2380", "http://b.example.com:2380", "http://c.example.com:2380"];
 
-    fn waits(size: Option<usize>, before: Option<&Seen>, now: &Seen, part: &str) {
-        match judge(&first(size), &source(), before, now) {
-            Look::Wait(why) => assert!(why.contains(part), "{why}"),
+    fn waits(size: Option<usize>, before: Option<&SrvRecords>, now: &SrvRecords, part: &str) {
+        match evaluate(&first(size), &source(), before, now) {
+            SrvVerdict::Wait(why) => assert!(why.contains(part), "{why}"),
             look => panic!("{part}: {look:?}"),
         }
     }
 
-    fn is_wrong(now: &Seen, part: &str) {
-        match judge(&first(Some(3)), &source(), Some(now), now) {
-            Look::Wrong(why) => assert!(why.contains(part), "{why}"),
+    fn is_wrong(now: &SrvRecords, part: &str) {
+        match evaluate(&first(Some(3)), &source(), Some(now), now) {
+            SrvVerdict::Wrong(why) => assert!(why.contains(part), "{why}"),
             look => panic!("{part}: {look:?}"),
         }
     }
@@ -303,8 +306,8 @@ mod tests {
         let now = seen(&THREE, &THREE[..1]);
         for size in [Some(3), None] {
             waits(size, None, &now, "once more");
-            let look = judge(&first(size), &source(), Some(&now), &now);
-            let Look::Complete(cluster) = look else { panic!("{look:?}") };
+            let look = evaluate(&first(size), &source(), Some(&now), &now);
+            let SrvVerdict::Complete(cluster) = look else { panic!("{look:?}") };
             assert_eq!(cluster.urls_of("a").map(|urls| urls[0].as_str()), Some(THREE[0]));
             assert_eq!(cluster.len(), 3);
         }
@@ -339,7 +342,7 @@ mod tests {
         );
         // Under both services a place is one member.
         let both = seen(&[THREE[0], THREE[1], THREE[2], tls], &[THREE[0], tls]);
-        assert!(matches!(judge(&first(Some(3)), &source(), Some(&both), &both), Look::Complete(_)));
+        assert!(matches!(evaluate(&first(Some(3)), &source(), Some(&both), &both), SrvVerdict::Complete(_)));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What this disk and these flags mean at the start of the program; pure.
+//! Decides what a starting member does, from its identity files and `--initial-cluster-state`. Does no I/O.
 
 use kvorum_core::types::MemberId;
 
@@ -7,24 +7,27 @@ use super::identity::{Document, Identity, Owner, Plan, Stage};
 
 /// What to do first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Begin {
+pub(super) enum StartAction {
     /// This member belongs to a cluster; the flags are ignored.
     Start(Identity),
-    /// Found. Whether what an earlier start has left on the disk still counts shows when the plan is known.
-    Found,
-    /// A cluster is said to exist, and this disk was to found one as `me`: they may be the same, formed by the
-    /// others a moment before. The members' answers show it.
+    /// Create a cluster, resuming an earlier attempt if it had the same plan.
+    Bootstrap,
+    /// Resume an interrupted bootstrap despite `existing`, because the peers may have just completed it.
     Finish { me: MemberId, plan: Plan },
     /// Join, going on where an earlier start left off, or from an empty disk (None).
     Join(Option<Document>),
-    /// Parts of the disk are missing or do not belong together: nothing may start on it.
-    StayOut(String),
+    /// Do not start: files are missing or belong to different members.
+    Quarantine(String),
 }
 
-/// A member that has started does not need the flags; they are not looked at then.
-pub(super) fn begin(document: Option<&Document>, owner: Option<&Owner>, state: ClusterState) -> Begin {
+/// Chooses the action. The flags are ignored if the member has started before.
+pub(super) fn choose_action(
+    document: Option<&Document>,
+    owner: Option<&Owner>,
+    state: ClusterState,
+) -> StartAction {
     match (document, owner) {
-        (None, Some(owner)) => Begin::StayOut(format!(
+        (None, Some(owner)) => StartAction::Quarantine(format!(
             "the log belongs to member {}, but the data folder does not say who this member is: the data folder \
              was lost. Remove the member from the cluster and add it again with empty folders",
             owner.member
@@ -32,14 +35,14 @@ pub(super) fn begin(document: Option<&Document>, owner: Option<&Owner>, state: C
         (Some(document), owner) => match document.identity() {
             Some(identity) => match owner {
                 Some(owner) if *owner == document.owner() => match &document.withdrawn {
-                    Some(reason) => Begin::StayOut(reason.clone()),
-                    None => Begin::Start(identity),
+                    Some(reason) => StartAction::Quarantine(reason.clone()),
+                    None => StartAction::Start(identity),
                 },
-                Some(owner) => Begin::StayOut(format!(
+                Some(owner) => StartAction::Quarantine(format!(
                     "the data folder belongs to member {} and the log to member {}",
                     document.me, owner.member
                 )),
-                None => Begin::StayOut(format!(
+                None => StartAction::Quarantine(format!(
                     "member {} has started before, but its log is gone, and with it its votes. If the log lies \
                      elsewhere, give --wal-dir; else remove the member from the cluster and add it again with \
                      empty folders",
@@ -49,23 +52,23 @@ pub(super) fn begin(document: Option<&Document>, owner: Option<&Owner>, state: C
             None => resume(document, state),
         },
         (None, None) => match state {
-            ClusterState::New => Begin::Found,
-            ClusterState::Existing => Begin::Join(None),
+            ClusterState::New => StartAction::Bootstrap,
+            ClusterState::Existing => StartAction::Join(None),
         },
     }
 }
 
 /// Nothing has started on this disk.
-fn resume(document: &Document, state: ClusterState) -> Begin {
+fn resume(document: &Document, state: ClusterState) -> StartAction {
     match (&document.stage, state) {
-        (Stage::Discovering { .. } | Stage::Founding { .. }, ClusterState::New) => Begin::Found,
+        (Stage::Discovering { .. } | Stage::Founding { .. }, ClusterState::New) => StartAction::Bootstrap,
         // Nobody has met this disk, so no cluster was formed with it.
-        (Stage::Discovering { .. }, ClusterState::Existing) => Begin::Join(None),
+        (Stage::Discovering { .. }, ClusterState::Existing) => StartAction::Join(None),
         (Stage::Founding { plan }, ClusterState::Existing) => {
-            Begin::Finish { me: document.me, plan: plan.clone() }
+            StartAction::Finish { me: document.me, plan: plan.clone() }
         }
         // The cluster listed this member; that does not depend on the flags.
-        (Stage::Joining | Stage::Member { .. }, _) => Begin::Join(Some(document.clone())),
+        (Stage::Joining | Stage::Member { .. }, _) => StartAction::Join(Some(document.clone())),
     }
 }
 
@@ -89,16 +92,16 @@ mod tests {
 
     #[test]
     fn an_empty_disk_does_what_the_flags_say() {
-        assert_eq!(begin(None, None, ClusterState::New), Begin::Found);
-        assert_eq!(begin(None, None, ClusterState::Existing), Begin::Join(None));
+        assert_eq!(choose_action(None, None, ClusterState::New), StartAction::Bootstrap);
+        assert_eq!(choose_action(None, None, ClusterState::Existing), StartAction::Join(None));
     }
 
     #[test]
     fn a_member_starts_whatever_the_flags_say() {
         let member = founding("t").settled(None);
         for state in [ClusterState::New, ClusterState::Existing] {
-            let begun = begin(Some(&member), Some(&member.owner()), state);
-            assert!(matches!(begun, Begin::Start(_)), "{begun:?}");
+            let begun = choose_action(Some(&member), Some(&member.owner()), state);
+            assert!(matches!(begun, StartAction::Start(_)), "{begun:?}");
         }
     }
 
@@ -107,7 +110,10 @@ mod tests {
         let reason = "its data differ".to_owned();
         let member = Document { withdrawn: Some(reason.clone()), ..founding("t").settled(None) };
         for state in [ClusterState::New, ClusterState::Existing] {
-            assert_eq!(begin(Some(&member), Some(&member.owner()), state), Begin::StayOut(reason.clone()));
+            assert_eq!(
+                choose_action(Some(&member), Some(&member.owner()), state),
+                StartAction::Quarantine(reason.clone())
+            );
         }
     }
 
@@ -116,14 +122,14 @@ mod tests {
         let same = founding("t");
         let discovering = Document::discovering("u".to_owned(), MemberId(2), "a".to_owned(), Nonce(3));
         for begun in [&same, &discovering] {
-            assert_eq!(begin(Some(begun), None, ClusterState::New), Begin::Found);
+            assert_eq!(choose_action(Some(begun), None, ClusterState::New), StartAction::Bootstrap);
         }
-        assert_eq!(begin(Some(&discovering), None, ClusterState::Existing), Begin::Join(None));
-        let finish = Begin::Finish { me: same.me, plan: plan("t") };
-        assert_eq!(begin(Some(&same), None, ClusterState::Existing), finish);
+        assert_eq!(choose_action(Some(&discovering), None, ClusterState::Existing), StartAction::Join(None));
+        let finish = StartAction::Finish { me: same.me, plan: plan("t") };
+        assert_eq!(choose_action(Some(&same), None, ClusterState::Existing), finish);
         // It crashed after it made the log its own and before it belonged to the cluster.
-        let begun = begin(Some(&same), Some(&same.owner()), ClusterState::New);
-        assert_eq!(begun, Begin::Found);
+        let begun = choose_action(Some(&same), Some(&same.owner()), ClusterState::New);
+        assert_eq!(begun, StartAction::Bootstrap);
     }
 
     #[test]
@@ -131,7 +137,7 @@ mod tests {
         let joining =
             Document::joining(ClusterId(1), Epoch::default(), MemberId(2), "a".to_owned(), Nonce(3));
         for state in [ClusterState::New, ClusterState::Existing] {
-            assert_eq!(begin(Some(&joining), None, state), Begin::Join(Some(joining.clone())));
+            assert_eq!(choose_action(Some(&joining), None, state), StartAction::Join(Some(joining.clone())));
         }
     }
 
@@ -144,8 +150,8 @@ mod tests {
             (Some(&member), None, "its log is gone"),
             (Some(&member), Some(&other), "and the log to member 9"),
         ] {
-            match begin(document, owner, ClusterState::New) {
-                Begin::StayOut(reason) => assert!(reason.contains(part), "{reason}"),
+            match choose_action(document, owner, ClusterState::New) {
+                StartAction::Quarantine(reason) => assert!(reason.contains(part), "{reason}"),
                 begun => panic!("{part}: {begun:?}"),
             }
         }

@@ -106,7 +106,7 @@ fn machines(count: usize) -> Vec<Machine> {
 async fn until(program: &Program, wanted: impl Fn(&MemberState) -> bool) -> MemberState {
     let look = async {
         loop {
-            let report = program.founding.shared.full_report().await;
+            let report = program.founding.local.full_report().await;
             if wanted(&report) {
                 return report;
             }
@@ -237,8 +237,8 @@ async fn met(machines: &mut [Machine]) -> (Vec<Program>, Vec<JoinHandle<Result<I
 }
 
 fn grant(program: &Program) {
-    let disk = program.founding.shared.document().expect("it has begun").nonce.to_string();
-    program.founding.shared.grant(&disk).expect("it awaits leave");
+    let disk = program.founding.local.document().expect("it has begun").nonce.to_string();
+    program.founding.local.grant(&disk).expect("it awaits leave");
 }
 
 /// Whoever gives leave gives it to all at once, and the others do not wait for the last to hear of it.
@@ -252,7 +252,7 @@ async fn leave_that_comes_after_the_member_has_followed_another_founder_is_taken
         formed.expect("it runs").expect("it forms");
     }
     grant(&programs[1]);
-    let other_disk = programs[1].founding.shared.grant("cafe").expect_err("it is not this disk");
+    let other_disk = programs[1].founding.local.grant("cafe").expect_err("it is not this disk");
     assert!(other_disk.contains("the disk here is"), "{other_disk}");
 }
 
@@ -276,8 +276,8 @@ async fn a_founder_that_is_started_again_with_existing_is_a_founder_all_the_same
     let again = machines[2].start().await;
     let identity = again.identity().await;
     assert_eq!((identity.cluster, identity.founders), (formed.cluster, formed.founders));
-    let noted = first.shared.document().expect("it has formed");
-    let nonce = again.founding.shared.document().expect("it has formed").nonce;
+    let noted = first.local.document().expect("it has formed");
+    let nonce = again.founding.local.document().expect("it has formed").nonce;
     assert_eq!(noted.seen(identity.me).map(|seen| seen.nonce), Some(nonce), "it is the disk that was met");
 }
 
@@ -347,7 +347,7 @@ async fn begun_anew() -> Machine {
         let token = Token { epoch, member: document.me, disk: document.nonce.0, last, bump: 0 };
         ((), Some(Document { recovery: Some(Pending { token, term: 4 }), ..document }))
     };
-    program.founding.shared.update(begin).expect("the disk takes it");
+    program.founding.local.update(begin).expect("the disk takes it");
     program.port.abort();
     machine
 }

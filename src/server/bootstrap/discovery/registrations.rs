@@ -1,4 +1,4 @@
-//! What a registry holds under a token, and what that means for one who registers; pure.
+//! Decides from the entries under a discovery token whether to register, wait or give up. Does no I/O.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::initial_cluster::InitialCluster;
 
 /// All that is registered under one token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Roster {
+pub(crate) struct Registrations {
     /// How many members the cluster begins with.
     pub size: usize,
     /// In the order in which they were registered.
@@ -31,7 +31,7 @@ pub(crate) struct Entry {
 
 /// This member's own entry.
 #[derive(Clone, Debug)]
-pub(crate) struct Own {
+pub(crate) struct OwnEntry {
     pub id: MemberId,
     pub value: String,
 }
@@ -72,35 +72,35 @@ pub(crate) enum Refusal {
     },
     BadEndpoint(String),
     /// The service's own words.
-    NotLetIn(String),
-    Away {
+    Denied(String),
+    Unreachable {
         within: Duration,
         why: String,
     },
 }
 
 /// What to do next. `registered`: this very disk has registered before, so the entry under its ID is its own.
-pub(super) fn next(roster: &Roster, own: &Own, registered: bool) -> Result<Next, Refusal> {
+pub(super) fn next(listing: &Registrations, own: &OwnEntry, registered: bool) -> Result<Next, Refusal> {
     let me = own.id.to_string();
-    let is_full = roster.entries.len() >= roster.size;
-    match roster.entries.iter().position(|entry| entry.id == me) {
+    let is_full = listing.entries.len() >= listing.size;
+    match listing.entries.iter().position(|entry| entry.id == me) {
         None if !is_full => Ok(Next::Register),
-        None => Err(Refusal::Full { size: roster.size }),
-        Some(at) if at >= roster.size => Err(Refusal::Full { size: roster.size }),
-        Some(at) if !registered || roster.entries[at].value != own.value => {
+        None => Err(Refusal::Full { size: listing.size }),
+        Some(at) if at >= listing.size => Err(Refusal::Full { size: listing.size }),
+        Some(at) if !registered || listing.entries[at].value != own.value => {
             Err(Refusal::DuplicateId { id: own.id, is_full })
         }
-        Some(_) if !is_full => Ok(Next::Wait { found: roster.entries.len() }),
+        Some(_) if !is_full => Ok(Next::Wait { found: listing.entries.len() }),
         // Who comes later than the size is turned away by itself.
-        Some(_) => complete(&roster.entries[..roster.size]).map(Next::Complete),
+        Some(_) => complete(&listing.entries[..listing.size]).map(Next::Complete),
     }
 }
 
 /// Whether the entry of a member that has read the whole roster is gone, and nobody else has taken the token over.
-pub(super) fn has_lost(roster: &Roster, own: &Own, plan: &Plan) -> bool {
+pub(super) fn has_lost(listing: &Registrations, own: &OwnEntry, plan: &Plan) -> bool {
     let is_listed = |entry: &Entry| plan.members.iter().any(|member| member.id.to_string() == entry.id);
-    let is_there = roster.entries.iter().any(|entry| entry.id == own.id.to_string());
-    !is_there && roster.size == plan.members.len() && roster.entries.iter().all(is_listed)
+    let is_there = listing.entries.iter().any(|entry| entry.id == own.id.to_string());
+    !is_there && listing.size == plan.members.len() && listing.entries.iter().all(is_listed)
 }
 
 fn complete(entries: &[Entry]) -> Result<InitialCluster, Refusal> {
@@ -145,8 +145,8 @@ impl fmt::Display for Refusal {
             Refusal::DuplicateUrl { cluster } => write!(f, "discovery cluster {cluster} has duplicate url"),
             Refusal::BadUrl { .. } => f.write_str("discovery: invalid URL"),
             Refusal::BadEndpoint(_) => f.write_str("discovery: bad discovery endpoint"),
-            Refusal::NotLetIn(words) => f.write_str(words),
-            Refusal::Away { .. } => f.write_str("discovery: too many retries"),
+            Refusal::Denied(words) => f.write_str(words),
+            Refusal::Unreachable { .. } => f.write_str("discovery: too many retries"),
         }
     }
 }
@@ -162,8 +162,8 @@ impl Refusal {
             Refusal::DuplicateUrl { .. } | Refusal::BadUrl { .. } | Refusal::BadEndpoint(_) => {
                 ReasonCode::InvalidConfiguration
             }
-            Refusal::NotLetIn(_) => ReasonCode::DiscoveryDenied,
-            Refusal::Away { .. } => ReasonCode::DiscoveryUnreachable,
+            Refusal::Denied(_) => ReasonCode::DiscoveryDenied,
+            Refusal::Unreachable { .. } => ReasonCode::DiscoveryUnreachable,
         }
     }
 
@@ -199,10 +199,10 @@ impl Refusal {
             }
             Refusal::BadUrl { entry, problem } => format!("{entry:?} is registered there: {problem}; {NEW_TOKEN}"),
             Refusal::BadEndpoint(what) => format!("it answers no registry's JSON ({what}); check the URL"),
-            Refusal::NotLetIn(_) => "--discovery-user and --discovery-password must be those of a user who may read \
+            Refusal::Denied(_) => "--discovery-user and --discovery-password must be those of a user who may read \
                                      and write the keys below /_etcd/registry/TOKEN/"
                 .to_owned(),
-            Refusal::Away { within, why } => format!("nothing within {within:?}: {why}"),
+            Refusal::Unreachable { within, why } => format!("nothing within {within:?}: {why}"),
         }
     }
 }
@@ -211,40 +211,40 @@ impl Refusal {
 mod tests {
     use super::*;
 
-    fn own(id: u64, name: &str) -> Own {
-        Own { id: MemberId(id), value: format!("{name}=http://h{id}:2380") }
+    fn own(id: u64, name: &str) -> OwnEntry {
+        OwnEntry { id: MemberId(id), value: format!("{name}=http://h{id}:2380") }
     }
 
-    fn roster(size: usize, members: &[&Own]) -> Roster {
-        let entry = |own: &&Own| Entry { id: own.id.to_string(), value: own.value.clone() };
-        Roster { size, entries: members.iter().map(entry).collect(), index: 7 }
+    fn listing(size: usize, members: &[&OwnEntry]) -> Registrations {
+        let entry = |own: &&OwnEntry| Entry { id: own.id.to_string(), value: own.value.clone() };
+        Registrations { size, entries: members.iter().map(entry).collect(), index: 7 }
     }
 
     #[test]
     fn one_registers_waits_and_has_the_first_so_many() {
         let (a, b, c, d) = (own(1, "a"), own(2, "b"), own(3, "c"), own(4, "d"));
-        assert_eq!(next(&roster(3, &[&a]), &b, false), Ok(Next::Register));
-        assert_eq!(next(&roster(3, &[&a, &b]), &b, true), Ok(Next::Wait { found: 2 }));
+        assert_eq!(next(&listing(3, &[&a]), &b, false), Ok(Next::Register));
+        assert_eq!(next(&listing(3, &[&a, &b]), &b, true), Ok(Next::Wait { found: 2 }));
         let wanted =
             InitialCluster::parse("a=http://h1:2380,b=http://h2:2380,c=http://h3:2380").expect("right");
-        assert_eq!(next(&roster(3, &[&a, &b, &c]), &b, true), Ok(Next::Complete(wanted.clone())));
+        assert_eq!(next(&listing(3, &[&a, &b, &c]), &b, true), Ok(Next::Complete(wanted.clone())));
         // Who registered between our reading and our writing comes after the size and changes nothing for us.
-        assert_eq!(next(&roster(3, &[&a, &b, &c, &d]), &a, true), Ok(Next::Complete(wanted)));
-        assert_eq!(next(&roster(3, &[&a, &b, &c, &d]), &d, true), Err(Refusal::Full { size: 3 }));
-        assert_eq!(next(&roster(3, &[&a, &b, &c]), &d, false), Err(Refusal::Full { size: 3 }));
+        assert_eq!(next(&listing(3, &[&a, &b, &c, &d]), &a, true), Ok(Next::Complete(wanted)));
+        assert_eq!(next(&listing(3, &[&a, &b, &c, &d]), &d, true), Err(Refusal::Full { size: 3 }));
+        assert_eq!(next(&listing(3, &[&a, &b, &c]), &d, false), Err(Refusal::Full { size: 3 }));
     }
 
     #[test]
     fn a_disk_that_has_registered_registers_again_and_an_empty_one_does_not() {
         let (a, b) = (own(1, "a"), own(2, "b"));
-        assert_eq!(next(&roster(3, &[&a, &b]), &a, true), Ok(Next::Wait { found: 2 }));
+        assert_eq!(next(&listing(3, &[&a, &b]), &a, true), Ok(Next::Wait { found: 2 }));
         // The note was written and the registration was not.
-        assert_eq!(next(&roster(3, &[&b]), &a, true), Ok(Next::Register));
+        assert_eq!(next(&listing(3, &[&b]), &a, true), Ok(Next::Register));
         let duplicate = |is_full| Err(Refusal::DuplicateId { id: a.id, is_full });
-        assert_eq!(next(&roster(3, &[&a, &b]), &a, false), duplicate(false));
-        assert_eq!(next(&roster(2, &[&a, &b]), &a, false), duplicate(true));
+        assert_eq!(next(&listing(3, &[&a, &b]), &a, false), duplicate(false));
+        assert_eq!(next(&listing(2, &[&a, &b]), &a, false), duplicate(true));
         let renamed = own(1, "z");
-        assert_eq!(next(&roster(3, &[&a, &b]), &renamed, true), duplicate(false));
+        assert_eq!(next(&listing(3, &[&a, &b]), &renamed, true), duplicate(false));
     }
 
     #[test]
@@ -260,7 +260,7 @@ mod tests {
             (2, vec![&own(9, "c")], false),
             (3, vec![&b], false),
         ] {
-            assert_eq!(has_lost(&roster(size, &entries), &a, &plan), lost, "{entries:?} of {size}");
+            assert_eq!(has_lost(&listing(size, &entries), &a, &plan), lost, "{entries:?} of {size}");
         }
     }
 
@@ -285,9 +285,9 @@ mod tests {
                 "discovery: found duplicate name",
             ),
             (Refusal::BadEndpoint(String::new()), InvalidConfiguration, "discovery: bad discovery endpoint"),
-            (Refusal::NotLetIn(denied.to_owned()), DiscoveryDenied, denied),
+            (Refusal::Denied(denied.to_owned()), DiscoveryDenied, denied),
             (
-                Refusal::Away { within: Duration::ZERO, why: String::new() },
+                Refusal::Unreachable { within: Duration::ZERO, why: String::new() },
                 DiscoveryUnreachable,
                 "discovery: too many retries",
             ),
@@ -302,7 +302,7 @@ mod tests {
         let (a, b, c) = (own(1, "a"), own(2, "b"), own(3, "c"));
         for (entries, me, runs) in [(vec![&a, &b], &a, true), (vec![&a, &b], &c, true), (vec![&a], &a, false)]
         {
-            let advice = next(&roster(2, &entries), me, false).expect_err("it is out").advice();
+            let advice = next(&listing(2, &entries), me, false).expect_err("it is out").advice();
             assert_eq!(advice.contains("--initial-cluster-state=existing"), runs, "{advice}");
             assert_eq!(advice.contains("start all members"), !runs, "{advice}");
         }
@@ -311,16 +311,16 @@ mod tests {
     #[test]
     fn what_gives_no_cluster_is_final_and_says_why() {
         let (a, same_name) = (own(1, "a"), own(2, "a"));
-        let refusal = next(&roster(2, &[&a, &same_name]), &a, true).expect_err("one name for two");
+        let refusal = next(&listing(2, &[&a, &same_name]), &a, true).expect_err("one name for two");
         assert_eq!(refusal.to_string(), "discovery: found duplicate name");
-        let same_url = Own { id: MemberId(3), value: "c=http://h1:2380".to_owned() };
-        let refusal = next(&roster(2, &[&a, &same_url]), &a, true).expect_err("one URL for two");
+        let same_url = OwnEntry { id: MemberId(3), value: "c=http://h1:2380".to_owned() };
+        let refusal = next(&listing(2, &[&a, &same_url]), &a, true).expect_err("one URL for two");
         assert!(refusal.to_string().ends_with("has duplicate url"), "{refusal}");
-        let no_url = Own { id: MemberId(4), value: "nonsense".to_owned() };
-        let refusal = next(&roster(2, &[&a, &no_url]), &a, true).expect_err("no URL");
+        let no_url = OwnEntry { id: MemberId(4), value: "nonsense".to_owned() };
+        let refusal = next(&listing(2, &[&a, &no_url]), &a, true).expect_err("no URL");
         assert!(refusal.advice().contains("nonsense"), "{}", refusal.advice());
-        let tls = Own { id: MemberId(5), value: "t=https://h5:2380".to_owned() };
-        let refusal = next(&roster(2, &[&a, &tls]), &a, true).expect_err("TLS is not served");
+        let tls = OwnEntry { id: MemberId(5), value: "t=https://h5:2380".to_owned() };
+        let refusal = next(&listing(2, &[&a, &tls]), &a, true).expect_err("TLS is not served");
         assert!(refusal.advice().contains("TLS"), "{}", refusal.advice());
         for text in ["", "0", "-3", "three", "3.0"] {
             assert_eq!(size(text), Err(Refusal::BadSize(text.to_owned())));

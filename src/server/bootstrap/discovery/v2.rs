@@ -9,9 +9,11 @@ use http_body_util::Full;
 use kvorum_core::flags::HostUrl;
 use serde::Deserialize;
 
-use super::registrations::{self, Entry, Own, Refusal, Roster};
-use super::{Registry, ServiceUrl, Trouble, route};
+use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
+use super::registry::{Registry, RegistryError};
+use super::route;
 use crate::peer_http::{self, PeerHttp, Response};
+use crate::service_url::ServiceUrl;
 
 /// How long one request may take, as in etcd.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -58,16 +60,16 @@ impl Registry for RegistryV2<'_> {
         self.url.to_string()
     }
 
-    async fn read(&self) -> Result<Roster, Trouble> {
+    async fn read(&self) -> Result<Registrations, RegistryError> {
         let size = self.get("/_config/size").await?.0;
         let size = match size.error_code {
-            0 => registrations::size(&size.node.unwrap_or_default().value).map_err(Trouble::Final)?,
-            KEY_NOT_FOUND => return Err(Trouble::Final(Refusal::SizeNotFound)),
-            _ => return Err(trouble(size)),
+            0 => registrations::size(&size.node.unwrap_or_default().value).map_err(RegistryError::Final)?,
+            KEY_NOT_FOUND => return Err(RegistryError::Final(Refusal::SizeNotFound)),
+            _ => return Err(classify(size)),
         };
         let (list, index) = self.get("").await?;
         if list.error_code != 0 {
-            return Err(trouble(list));
+            return Err(classify(list));
         }
         let mut nodes = list.node.unwrap_or_default().nodes;
         nodes.sort_by_key(|node| node.created_index);
@@ -76,10 +78,10 @@ impl Registry for RegistryV2<'_> {
             .map(|node| Entry { id: last_part(&node.key).to_owned(), value: node.value })
             .filter(|entry| entry.id != "_config")
             .collect();
-        Ok(Roster { size, entries, index })
+        Ok(Registrations { size, entries, index })
     }
 
-    async fn register(&self, own: &Own) -> Result<(), Trouble> {
+    async fn register(&self, own: &OwnEntry) -> Result<(), RegistryError> {
         let form =
             url::form_urlencoded::Serializer::new(String::new()).append_pair("value", &own.value).finish();
         let path = format!("/{}?prevExist=false", own.id);
@@ -87,12 +89,12 @@ impl Registry for RegistryV2<'_> {
         match answer.error_code {
             // An answer may have been lost on the way; whose the entry is shows when it is read.
             0 | KEY_EXISTS => Ok(()),
-            _ => Err(trouble(answer)),
+            _ => Err(classify(answer)),
         }
     }
 
-    async fn wait(&self, roster: &Roster) {
-        let path = format!("?recursive=true&wait=true&waitIndex={}", roster.index + 1);
+    async fn wait(&self, listing: &Registrations) {
+        let path = format!("?recursive=true&wait=true&waitIndex={}", listing.index + 1);
         // Whatever ends the wait, the roster is read anew, and that tells what is wrong.
         let _ = self.send(Method::GET, &path, String::new(), WAIT_WITHIN).await;
     }
@@ -110,7 +112,7 @@ impl<'a> RegistryV2<'a> {
         Ok(RegistryV2 { http, url, proxy })
     }
 
-    async fn get(&self, path: &str) -> Result<(Body, u64), Trouble> {
+    async fn get(&self, path: &str) -> Result<(Body, u64), RegistryError> {
         let path = format!("{path}?quorum=false&recursive=false&sorted=true");
         self.ask(Method::GET, &path, String::new(), ANSWER_WITHIN).await
     }
@@ -122,8 +124,8 @@ impl<'a> RegistryV2<'a> {
         path: &str,
         form: String,
         within: Duration,
-    ) -> Result<(Body, u64), Trouble> {
-        let response = self.send(method, path, form, within).await.map_err(Trouble::Away)?;
+    ) -> Result<(Body, u64), RegistryError> {
+        let response = self.send(method, path, form, within).await.map_err(RegistryError::Unreachable)?;
         let text = String::from_utf8_lossy(&response.body);
         let status = response.status;
         match serde_json::from_slice::<Body>(&response.body) {
@@ -134,11 +136,11 @@ impl<'a> RegistryV2<'a> {
             }
             // A service behind a proxy that is not up yet, or too busy.
             _ if status >= 500 || status == 429 => {
-                Err(Trouble::Away(format!("HTTP {status}: {}", text.trim())))
+                Err(RegistryError::Unreachable(format!("HTTP {status}: {}", text.trim())))
             }
             _ => {
                 let what = format!("HTTP {status}: {:.80}", text.trim());
-                Err(Trouble::Final(Refusal::BadEndpoint(what)))
+                Err(RegistryError::Final(Refusal::BadEndpoint(what)))
             }
         }
     }
@@ -165,11 +167,11 @@ impl<'a> RegistryV2<'a> {
     }
 }
 
-fn trouble(body: Body) -> Trouble {
+fn classify(body: Body) -> RegistryError {
     let text = format!("error {}: {} ({})", body.error_code, body.message, body.cause);
     match body.error_code {
-        code if code >= INTERNAL => Trouble::Away(text),
-        _ => Trouble::Final(Refusal::BadEndpoint(text)),
+        code if code >= INTERNAL => RegistryError::Unreachable(text),
+        _ => RegistryError::Final(Refusal::BadEndpoint(text)),
     }
 }
 

@@ -2,26 +2,17 @@
 
 use std::time::Duration;
 
-use kvorum_client::{self as client, Client, Code, Names, Timeouts, Tls, User};
+use kvorum_client::{self as client, Client, Code, Names};
 use kvorum_proto::etcdserverpb as pb;
 
-use super::registrations::{self, Entry, Own, Refusal, Roster};
-use super::{Registry, Trouble};
+use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
+use super::registry::{Registry, RegistryError};
+use crate::first_start::ServiceV3;
 
 const PREFIX: &str = "/_etcd/registry";
 
 /// A watch that has gone silent is given up after this; reading anew costs little.
 const WAIT_WITHIN: Duration = Duration::from_secs(30);
-
-/// `--discovery-token` and its companions.
-#[derive(Clone, Debug)]
-pub struct ServiceV3 {
-    pub token: String,
-    pub endpoints: Vec<String>,
-    pub timeouts: Timeouts,
-    pub tls: Tls,
-    pub user: Option<User>,
-}
 
 pub(crate) struct RegistryV3<'a> {
     service: &'a ServiceV3,
@@ -57,16 +48,18 @@ impl Registry for RegistryV3<'_> {
         format!("token {} at {}", self.service.token, self.service.endpoints.join(","))
     }
 
-    async fn read(&self) -> Result<Roster, Trouble> {
+    async fn read(&self) -> Result<Registrations, RegistryError> {
         let key = self.key("_config/size").into_bytes();
         let size = self.client.range(&pb::RangeRequest { key: key.into(), ..Default::default() }).await;
-        let size = match size.map_err(trouble)?.kvs.first() {
-            Some(kv) => registrations::size(&String::from_utf8_lossy(&kv.value)).map_err(Trouble::Final)?,
-            None => return Err(Trouble::Final(Refusal::SizeNotFound)),
+        let size = match size.map_err(classify)?.kvs.first() {
+            Some(kv) => {
+                registrations::size(&String::from_utf8_lossy(&kv.value)).map_err(RegistryError::Final)?
+            }
+            None => return Err(RegistryError::Final(Refusal::SizeNotFound)),
         };
         let (key, range_end) = members(&self.key("members"));
         let request = pb::RangeRequest { key: key.into(), range_end: range_end.into(), ..Default::default() };
-        let mut answer = self.client.range(&request).await.map_err(trouble)?;
+        let mut answer = self.client.range(&request).await.map_err(classify)?;
         answer.kvs.sort_by_key(|kv| kv.create_revision);
         let entry = |kv: kvorum_proto::mvccpb::KeyValue| {
             let key = String::from_utf8_lossy(&kv.key).trim().to_owned();
@@ -74,7 +67,7 @@ impl Registry for RegistryV3<'_> {
             let id = key.rsplit('/').next().unwrap_or_default().to_owned();
             Entry { id, value }
         };
-        Ok(Roster {
+        Ok(Registrations {
             size,
             // etcd passes over what no member can have written.
             entries: answer.kvs.into_iter().map(entry).filter(|entry| entry.value.contains('=')).collect(),
@@ -82,7 +75,7 @@ impl Registry for RegistryV3<'_> {
         })
     }
 
-    async fn register(&self, own: &Own) -> Result<(), Trouble> {
+    async fn register(&self, own: &OwnEntry) -> Result<(), RegistryError> {
         let key = self.key(&format!("members/{}", own.id)).into_bytes();
         let unused = pb::Compare {
             result: pb::compare::CompareResult::Equal.into(),
@@ -99,15 +92,15 @@ impl Registry for RegistryV3<'_> {
         let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
         let txn = pb::TxnRequest { compare: vec![unused], success: vec![put], failure: Vec::new() };
         // An answer may have been lost on the way; whose the key is shows when it is read.
-        self.client.txn(&txn).await.map(drop).map_err(trouble)
+        self.client.txn(&txn).await.map(drop).map_err(classify)
     }
 
-    async fn wait(&self, roster: &Roster) {
+    async fn wait(&self, listing: &Registrations) {
         let (key, range_end) = members(&self.key("members"));
         let request = pb::WatchCreateRequest {
             key: key.into(),
             range_end: range_end.into(),
-            start_revision: i64::try_from(roster.index + 1).unwrap_or(i64::MAX),
+            start_revision: i64::try_from(listing.index + 1).unwrap_or(i64::MAX),
             ..Default::default()
         };
         let event = async {
@@ -136,18 +129,22 @@ fn members(prefix: &str) -> (Vec<u8>, Vec<u8>) {
 
 /// What a server says to somebody whom it does not know, or who may not do this; in the words of etcd, whose
 /// codes for it are those of wrong requests, too.
-const NOT_LET_IN: &[&str] = &[
+const ACCESS_DENIED: &[&str] = &[
     "etcdserver: user name is empty",
     "etcdserver: authentication failed, invalid user ID or password",
     "etcdserver: permission denied",
 ];
 
 /// What waiting does not mend is final.
-fn trouble(error: client::Error) -> Trouble {
+fn classify(error: client::Error) -> RegistryError {
     match (error.text(), error.code()) {
         // Somebody changes the users right now.
-        (Some("etcdserver: revision of auth store is old"), _) => Trouble::Away(error.to_string()),
-        (Some(text), _) if NOT_LET_IN.contains(&text) => Trouble::Final(Refusal::NotLetIn(text.to_owned())),
+        (Some("etcdserver: revision of auth store is old"), _) => {
+            RegistryError::Unreachable(error.to_string())
+        }
+        (Some(text), _) if ACCESS_DENIED.contains(&text) => {
+            RegistryError::Final(Refusal::Denied(text.to_owned()))
+        }
         (
             _,
             Some(
@@ -156,7 +153,7 @@ fn trouble(error: client::Error) -> Trouble {
                 | Code::Unimplemented
                 | Code::FailedPrecondition,
             ),
-        ) => Trouble::Final(Refusal::BadEndpoint(error.to_string())),
-        _ => Trouble::Away(error.to_string()),
+        ) => RegistryError::Final(Refusal::BadEndpoint(error.to_string())),
+        _ => RegistryError::Unreachable(error.to_string()),
     }
 }
