@@ -600,6 +600,12 @@ impl Observed {
         disk.is_lost() || self.gone_with(disk).is_some()
     }
 
+    /// Returns whether the user has confirmed that an empty cluster may replace this one.
+    pub(crate) fn is_data_loss_confirmed(&self) -> bool {
+        let confirmed = self.confirmed.empty.as_deref();
+        confirmed.is_some() && confirmed == self.cluster_id().map(|cluster| cluster.to_string()).as_deref()
+    }
+
     /// The member of that ordinal.
     pub fn member(&self, ordinal: u32) -> MemberName {
         MemberName::new(&self.cluster.name, ordinal)

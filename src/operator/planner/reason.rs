@@ -411,7 +411,12 @@ impl Halt {
         }
     }
 
-    /// Which condition says it.
+    /// Returns the manual action that ends the halt, if one is required.
+    pub(crate) fn manual_action(&self) -> Option<WaitingOn> {
+        self.way_out().map(|what| WaitingOn::Person { what })
+    }
+
+    /// Returns the reason that the conditions report.
     pub fn condition(&self) -> ConditionReason {
         match self {
             Self::NotBack { .. } => ConditionReason::Halted,

@@ -1,5 +1,6 @@
-//! Disks that an earlier cluster of this name has left: taken over when they make up the whole of
-//! it, and in the way of a new one otherwise.
+//! Adopts the volumes of a deleted cluster with the same name.
+//!
+//! Adoption needs the volumes of all voters. An incomplete set blocks bootstrap, because it may contain data.
 
 use std::collections::BTreeSet;
 

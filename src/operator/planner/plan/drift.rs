@@ -1,15 +1,13 @@
-//! Are the objects around the members what they should be? What they should be is a pure
-//! function of what was observed; whether they are, the platform finds out.
+//! Computes the desired state of owned resources: Services, the PodDisruptionBudget, Pod labels and PVC
+//! annotations. The platform compares it with the actual state and reports the drift.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_api::{MemberRole, OperationKind, RetentionPolicy};
 
-use super::{
-    act, adoption, bootstrap, recover, replace,
-    roster::{Roster, Seat},
-    safety, scale,
-};
+use super::action::act;
+use super::roster::{Roster, Seat};
+use super::{adoption, initial_members, removal, replace, safety, scale};
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed};
 use crate::reason::Reason;
@@ -73,7 +71,10 @@ fn voters(validated: &Validated, observed: &Observed) -> BTreeSet<MemberName> {
     if !published.is_empty() || observed.status.cluster_id.is_some() {
         return published;
     }
-    bootstrap::founders(validated, observed).into_iter().map(|ordinal| observed.member(ordinal)).collect()
+    initial_members::ordinals(validated, observed)
+        .into_iter()
+        .map(|ordinal| observed.member(ordinal))
+        .collect()
 }
 
 /// The disks of listed members carry all that is known of them. Without a list marks stay as
@@ -82,7 +83,7 @@ fn voters(validated: &Validated, observed: &Observed) -> BTreeSet<MemberName> {
 fn marks(validated: &Validated, observed: &Observed) -> BTreeMap<MemberName, DiskMark> {
     let Some(roster) = Roster::of(observed) else {
         // Whoever gives the data up, those of earlier lives among them, may want them back.
-        let given_up = recover::is_given_up(observed).then(|| to_the_second(observed));
+        let given_up = observed.is_data_loss_confirmed().then(|| to_the_second(observed));
         let counts = |mark: &DiskMark| {
             observed.is_in_use(mark) || (given_up.is_some() && observed.is_of_earlier_life(mark))
         };
@@ -100,7 +101,7 @@ fn marks(validated: &Validated, observed: &Observed) -> BTreeMap<MemberName, Dis
     };
     let failed = replace::failed(validated, &roster).map(|failed| failed.seat);
     let replaced: BTreeSet<_> =
-        failed.chain(scale::moving(validated, &roster)).map(|seat| &seat.name).collect();
+        failed.chain(removal::migrating_member(validated, &roster)).map(|seat| &seat.name).collect();
     let seats = roster.seats.iter().filter(|seat| seat.disk.is_some());
     let mut all: BTreeMap<_, _> = kept(observed).collect();
     let marks = seats.map(|seat| {

@@ -1,17 +1,20 @@
-//! Does a change of settings break the member that has it first? `rollout` restarts nobody else then.
-//! After a while that is told as what it is, with the way out, instead of as something that comes by
-//! waiting. It is told of a member that runs, or tries to, with the settings of the spec while nobody
-//! serves with them: where one does, they are not what keeps the others.
+//! Detects and explains a halted rolling update.
+//!
+//! `rollout` waits for each updated member before it restarts the next. That wait is reported as a halt if no
+//! member becomes healthy with the new settings in time. An update also halts if the new image is too old for
+//! the cluster's feature level, or more than one minor release ahead of the other members.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 use kvorum_core::types::Release;
 
+use super::action::{act, wait};
+use super::health::{is_untried, unhealthy_since};
+use super::recover;
 use super::roster::{Roster, outdated};
-use super::{act, recover, wait};
 use crate::names::MemberName;
 use crate::observed::{Observed, Process};
-use crate::reason::{Halt, Reason, WaitingOn};
+use crate::reason::{Halt, Reason};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
@@ -20,7 +23,7 @@ use crate::validate::Validated;
 const FAILING_FOR: SignedDuration = SignedDuration::from_secs(30);
 
 /// The plan, with the halt as its reason if that is what stands behind it.
-pub(super) fn told(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
+pub(super) fn explain(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
     let waits = match &plan.step {
         Step::Nothing => plan.waiting_on.is_some(),
         Step::Start(launch) => !launch.hold,
@@ -37,7 +40,7 @@ pub(super) fn told(validated: &Validated, observed: &Observed, plan: Plan) -> Pl
     let too_old = too_old(validated, observed).filter(|_| plan.step == Step::Nothing);
     match too_old.or_else(|| on_trial(validated, observed)).filter(|_| waits && plain) {
         Some((member, why)) => {
-            let waiting_on = person(&why).or(plan.waiting_on);
+            let waiting_on = why.manual_action().or(plan.waiting_on);
             Plan {
                 reason: Reason::Halted { member: member.clone(), why },
                 member: Some(member),
@@ -60,7 +63,7 @@ fn too_old(validated: &Validated, observed: &Observed) -> Option<(MemberName, Ha
 
 /// The same member once the spec has changed, by which it may run a later release. It takes no part, so stopping it
 /// takes nothing away, as long as its disk stays. A recovery that was begun sees to its source itself.
-pub(super) fn mended(validated: &Validated, observed: &Observed) -> Option<Plan> {
+pub(super) fn restart_too_old(validated: &Validated, observed: &Observed) -> Option<Plan> {
     if recover::is_under_way(observed) {
         return None;
     }
@@ -72,11 +75,6 @@ pub(super) fn mended(validated: &Validated, observed: &Observed) -> Option<Plan>
         let stop = || act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name));
         (is_old && stays).then(stop)
     })
-}
-
-/// What ends the halt, where that is a person's to do.
-pub(super) fn person(why: &Halt) -> Option<WaitingOn> {
-    why.way_out().map(|what| WaitingOn::Person { what })
 }
 
 /// The member that does not come back with the settings of the spec, which nobody serves with.
@@ -94,38 +92,24 @@ fn on_trial(validated: &Validated, observed: &Observed) -> Option<(MemberName, H
     members().filter(|(_, process)| new(process) && is_untried(observed, process)).find_map(
         |(name, process)| {
             let since = unhealthy_since(observed, name)?;
-            let overdue = observed.now.duration_since(since) >= patience(validated, process);
+            let overdue = observed.now.duration_since(since) >= startup_timeout(validated, process);
             overdue.then(|| (name.clone(), Halt::NotBack { since, fields: fields.clone() }))
         },
     )
 }
 
-/// Nobody serves with the settings that the process has: they may be what keeps its member.
-pub(super) fn is_untried(observed: &Observed, process: &Process) -> bool {
-    let serves = |name: &MemberName| observed.told_by(name).is_some_and(|told| told.healthy);
-    let mut same = observed.processes.iter().filter(|(_, other)| other.settings == process.settings);
-    !same.any(|(name, other)| !other.holds && serves(name))
-}
-
-fn patience(validated: &Validated, process: &Process) -> SignedDuration {
+fn startup_timeout(validated: &Validated, process: &Process) -> SignedDuration {
     match process.down().is_some() || process.tried_again {
         true => FAILING_FOR,
         false => SignedDuration::from_secs(validated.spec.replacement.unhealthy_after_seconds.into()),
     }
 }
 
-/// Since when the member has not served, by the last status.
-pub(super) fn unhealthy_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
-    let name = name.to_string();
-    let told = observed.status.members.iter().find(|told| told.name == name)?;
-    told.unhealthy_since.as_ref().map(|since| since.0)
-}
-
 /// Does a member that has the settings of the spec run a release that does not go with its disk, or with the others'?
 /// What an image holds, nobody knows before a member runs it; so it is the first that tells, and the last.
-pub(super) fn versions(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
+pub(super) fn check_versions(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let (member, why) = too_old(validated, roster.observed).or_else(|| apart(validated, roster))?;
-    let waiting_on = person(&why);
+    let waiting_on = why.manual_action();
     let reason = Reason::Halted { member: member.clone(), why };
     Some(wait(reason, waiting_on, Some(OperationKind::Roll), Some(&member)))
 }

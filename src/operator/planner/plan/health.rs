@@ -1,14 +1,14 @@
-//! What is known of a member that does not serve, and from whom.
+//! Failure detection for single members.
 //!
-//! Silence towards the operator is no evidence: it may be the operator that is cut off. What counts
-//! is whether the leader has contact with the member, and what a member says of its own disk.
+//! A member that the operator cannot reach has not necessarily failed, because the operator may be partitioned.
+//! Failure is inferred from the leader's connection to the member, and from the state of its volume and node.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::halt;
 use super::roster::{Roster, Seat};
+use crate::names::MemberName;
 use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
 
 /// Members tell for how long they have measured each other, up to ten minutes; so much they surely remember, ...
@@ -19,7 +19,7 @@ const MEASURED_WITHIN: Duration = Duration::from_secs(30);
 
 /// How a member stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Evidence {
+pub(crate) enum Health {
     /// It serves, or as a learner follows.
     Running,
     /// It does not serve and may do so soon: the leader has contact with it; or it does not come up with
@@ -40,32 +40,32 @@ pub(crate) enum Evidence {
     Unknown,
 }
 
-/// How this member stands.
-pub(crate) fn of(roster: &Roster<'_>, seat: &Seat<'_>) -> Evidence {
+/// Classifies the health of a listed member.
+pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
     if seat.healthy() {
-        return Evidence::Running;
+        return Health::Running;
     }
     if seat.disk.is_none() && seat.listed.started() {
-        return Evidence::DiskLost { detail: "its volume is missing".to_owned() };
+        return Health::DiskLost { detail: "its volume is missing".to_owned() };
     }
     if seat.disk.is_some_and(Disk::is_leaving) && seat.process.is_none_or(|process| process.state.is_over()) {
-        return Evidence::DiskLost { detail: "its volume is being deleted".to_owned() };
+        return Health::DiskLost { detail: "its volume is being deleted".to_owned() };
     }
     match roster.observed.answers.get(&seat.name) {
         Some(Answer::Unfit { fault: DiskFault::Lost, detail, .. }) => {
-            return Evidence::DiskLost { detail: detail.clone() };
+            return Health::DiskLost { detail: detail.clone() };
         }
         Some(Answer::Unfit { fault: DiskFault::Corrupt, detail, .. }) => {
-            return Evidence::Corrupt { detail: detail.clone() };
+            return Health::Corrupt { detail: detail.clone() };
         }
         // A founder that has yet to hear that the cluster is formed is no other disk.
         Some(Answer::Unborn(unborn)) if seat.listed.started() && !is_founder_on(seat, unborn) => {
-            return Evidence::DiskLost { detail: "its volume is empty".to_owned() };
+            return Health::DiskLost { detail: "its volume is empty".to_owned() };
         }
         // By its disk it knows who it is.
         Some(Answer::Told(told)) if told.member != seat.listed.id => {
             let detail = format!("its volume contains the data of member {}", told.member);
-            return Evidence::DiskLost { detail };
+            return Health::DiskLost { detail };
         }
         Some(
             Answer::Told(_)
@@ -77,16 +77,16 @@ pub(crate) fn of(roster: &Roster<'_>, seat: &Seat<'_>) -> Evidence {
         | None => {}
     }
     match node_of(roster, seat) {
-        Some((node, Node::Gone)) => return Evidence::NodeGone { node: node.to_owned() },
+        Some((node, Node::Gone)) => return Health::NodeGone { node: node.to_owned() },
         Some((node, Node::Cordoned | Node::Emptied)) if is_off_its_node(seat) => {
-            return Evidence::Drained { node: node.to_owned() };
+            return Health::Drained { node: node.to_owned() };
         }
         Some((_, Node::Usable | Node::Cordoned | Node::Emptied)) | None => {}
     }
     match (is_linked(roster, seat), unreachable_since(roster, seat)) {
-        (Some(false), Some(since)) => Evidence::Unreachable { since },
-        (Some(_), _) => Evidence::Restarting,
-        (None, _) => Evidence::Unknown,
+        (Some(false), Some(since)) => Health::Unreachable { since },
+        (Some(_), _) => Health::Restarting,
+        (None, _) => Health::Unknown,
     }
 }
 
@@ -175,5 +175,19 @@ fn is_on_trial(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
         ProcessState::Stopping => true,
         ProcessState::Starting { .. } | ProcessState::Failing { .. } | ProcessState::Ended { .. } => false,
     };
-    !comes_up && halt::is_untried(roster.observed, process)
+    !comes_up && is_untried(roster.observed, process)
+}
+
+/// Returns whether no healthy member runs with the settings of `process`.
+pub(super) fn is_untried(observed: &Observed, process: &Process) -> bool {
+    let serves = |name: &MemberName| observed.told_by(name).is_some_and(|told| told.healthy);
+    let mut same = observed.processes.iter().filter(|(_, other)| other.settings == process.settings);
+    !same.any(|(name, other)| !other.holds && serves(name))
+}
+
+/// Returns when the member became unhealthy, according to the last status.
+pub(super) fn unhealthy_since(observed: &Observed, name: &MemberName) -> Option<Timestamp> {
+    let name = name.to_string();
+    let told = observed.status.members.iter().find(|told| told.name == name)?;
+    told.unhealthy_since.as_ref().map(|since| since.0)
 }

@@ -7,8 +7,9 @@
 use jiff::SignedDuration;
 use kvorum_api::{OperationKind, Phase};
 
+use super::action::{act, idle, wait};
 use super::roster::Roster;
-use super::{act, rest, safety, wait};
+use super::safety;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::reason::{Reason, WaitingOn};
@@ -43,7 +44,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Option<Plan> {
     if !last.is_empty() {
         return Some(act(Step::Hibernate { members: last }, Reason::Hibernated, kind, None));
     }
-    Some(rest(Reason::Hibernated))
+    Some(idle(Reason::Hibernated))
 }
 
 /// As the members list it; as it says itself, or was last told, when too many have gone for a list.

@@ -1,30 +1,29 @@
-//! What to do next: a pure function from what was observed to at most one step.
+//! Chooses the next step: a pure function from the observed state to at most one [`Step`].
 //!
-//! [`plan`] asks its questions in a fixed order and the first answer wins. A question that finds
-//! its step unsafe answers with `Nothing` and what it waits for, so that nothing further down is
-//! begun in the middle of something. Every step that touches the membership or a running member
-//! first asks `safety`.
+//! [`plan`] runs the sub-planners in priority order, and the first plan wins. If a step is not safe yet, its
+//! sub-planner returns a waiting plan, which blocks all later ones. Steps that change the membership or stop a
+//! running member are checked by `safety`.
 //!
-//! Nothing is remembered between two passes: a member that was added and never started is found
-//! in the list by its peer URL, a process without a member is found without anybody knowing
-//! which removal it was left from.
+//! The planner keeps no state between reconciles. For example, it finds a member that was added but never
+//! started by its peer URL in the member list.
 
+mod action;
 mod adoption;
 mod bootstrap;
 mod drift;
-mod health;
 mod halt;
+mod health;
 mod hibernate;
+mod initial_members;
 mod quarantine;
 mod recover;
+mod removal;
 mod replace;
 mod restart;
 mod rollout;
 mod roster;
 mod safety;
 mod scale;
-
-use std::time::Duration;
 
 pub(super) use bootstrap::founding;
 pub use drift::surroundings;
@@ -35,18 +34,12 @@ pub use recover::record_guard;
 pub(super) use recover::{record, record_change, take_back};
 pub(super) use roster::{Roster, Seat};
 
-use super::names::MemberName;
+use self::action::{act, idle, wait};
 use super::observed::Observed;
 use super::reason::{Reason, WaitingOn};
 use super::step::{Plan, Step};
 use super::validate::Validated;
 use kvorum_api::{OperationKind, RetentionPolicy};
-
-/// While something is waited for that no watch tells of, such as a learner catching up.
-const CHECK_WAITING_AFTER: Duration = Duration::from_millis(500);
-
-/// With nothing to do: health is asked for, nobody tells of it.
-const CHECK_STEADY_AFTER: Duration = Duration::from_secs(10);
 
 /// The step to take now. `drifted` names what the platform found to differ from
 /// [`surroundings`].
@@ -57,26 +50,26 @@ pub fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> P
         .or_else(|| bootstrap::discovery_over(observed))
         .or_else(|| drift::plan(validated, observed, drifted))
         .or_else(|| hibernate::plan(validated, observed))
-        .or_else(|| halt::mended(validated, observed));
+        .or_else(|| halt::restart_too_old(validated, observed));
     if let Some(plan) = first {
         return plan;
     }
     let Some(roster) = Roster::of(observed) else {
         let plan = hibernate::woken(observed, recover::plan(validated, observed));
-        return halt::told(validated, observed, plan);
+        return halt::explain(validated, observed, plan);
     };
     let plan = restart::processes(validated, &roster)
         .or_else(|| restart::quorum(&roster))
         .or_else(|| restart::leftovers(validated, &roster))
         .or_else(|| replace::plan(validated, &roster))
-        .or_else(|| halt::versions(validated, &roster))
+        .or_else(|| halt::check_versions(validated, &roster))
         .or_else(|| scale::plan(validated, &roster))
         .or_else(|| replace::later(validated, &roster))
         .or_else(|| rollout::plan(validated, &roster))
         .or_else(|| quarantine::plan(validated, &roster))
         .or_else(|| rollout::later(validated, &roster))
-        .unwrap_or_else(|| restart::health(validated, &roster));
-    halt::told(validated, observed, plan)
+        .unwrap_or_else(|| restart::check_health(validated, &roster));
+    halt::explain(validated, observed, plan)
 }
 
 fn deletion(validated: &Validated, observed: &Observed) -> Option<Plan> {
@@ -102,48 +95,7 @@ fn deletion(validated: &Validated, observed: &Observed) -> Option<Plan> {
 }
 
 fn paused(validated: &Validated) -> Option<Plan> {
-    validated.paused.then(|| rest(Reason::Paused))
-}
-
-/// A step to perform now.
-fn act(step: Step, reason: Reason, operation: OperationKind, member: Option<&MemberName>) -> Plan {
-    Plan {
-        waiting_on: step.leads_to(),
-        step,
-        reason,
-        operation: Some(operation),
-        member: member.cloned(),
-        check_again_after: Duration::ZERO,
-    }
-}
-
-/// Something is to be done and has to wait.
-fn wait(
-    reason: Reason,
-    waiting_on: Option<WaitingOn>,
-    operation: Option<OperationKind>,
-    member: Option<&MemberName>,
-) -> Plan {
-    Plan {
-        step: Step::Nothing,
-        reason,
-        waiting_on,
-        operation,
-        member: member.cloned(),
-        check_again_after: CHECK_WAITING_AFTER,
-    }
-}
-
-/// Nothing is to be done.
-fn rest(reason: Reason) -> Plan {
-    Plan {
-        step: Step::Nothing,
-        reason,
-        waiting_on: None,
-        operation: None,
-        member: None,
-        check_again_after: CHECK_STEADY_AFTER,
-    }
+    validated.paused.then(|| idle(Reason::Paused))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OperationKind, Retention, RetentionPolicy};
 
-use super::act;
+use super::action::act;
 use super::roster::Roster;
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed};

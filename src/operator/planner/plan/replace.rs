@@ -1,16 +1,15 @@
-//! Has a member failed? It leaves, and the question after this one finds the cluster too small and
-//! brings a new member with a new name and a new disk.
+//! Replaces failed members: removes the member, after which `scale` adds one with a new name and volume.
 //!
-//! In that order, for the servers' own checks take nobody new while a voter is down; and a failed
-//! voter that has left no longer counts against the majority. What is removed is only what does not
-//! serve, so a removal spends nothing; that the rest can do without it, `safety` sees to.
+//! Removal comes first because the servers' strict reconfiguration check rejects additions while a voter is
+//! down, and because a removed voter no longer counts towards the quorum size.
 
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{OnDrain, OperationKind};
 
-use super::health::{self, Evidence};
+use super::action::{act, wait};
+use super::health::{self, Health};
 use super::roster::{Roster, Seat};
-use super::{act, halt, safety, scale, wait};
+use super::{removal, safety};
 use crate::names::MemberName;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
@@ -48,7 +47,7 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let (member, operation) = (&seat.name, OperationKind::Replace);
     // It may be that only the operator does not hear it: clients are led away as from one that serves.
     if matches!(failed.why, Why::Asked) {
-        return Some(scale::leave(roster, std::slice::from_ref(member), reason, operation));
+        return Some(removal::remove_first(roster, std::slice::from_ref(member), reason, operation));
     }
     if let Some(waiting_on) = safety::against_removing(roster, seat) {
         return Some(wait(reason, Some(waiting_on), Some(operation), Some(member)));
@@ -79,7 +78,7 @@ pub(super) fn failed<'r, 'o>(
     roster: &'r Roster<'o>,
 ) -> impl Iterator<Item = Failed<'r, 'o>> {
     let finishing = roster.learners().any(|learner| learner.healthy() && roster.in_step(learner));
-    let wanted = scale::wanted(validated, roster);
+    let wanted = removal::target_size(validated, roster);
     // A smaller cluster drops who is down first. With a stranger there, nobody else is at it.
     let others_turn = roster.foreign.is_empty() && (finishing || roster.seats.len() > wanted);
     let judged = move |seat: &'r Seat<'o>| {
@@ -113,44 +112,44 @@ fn is_asked(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
 }
 
 fn why_failed(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Option<Why> {
-    match health::of(roster, seat) {
-        Evidence::DiskLost { detail } | Evidence::Corrupt { detail } => Some(Why::Fault(detail)),
-        Evidence::NodeGone { node } => {
+    match health::classify(roster, seat) {
+        Health::DiskLost { detail } | Health::Corrupt { detail } => Some(Why::Fault(detail)),
+        Health::NodeGone { node } => {
             Some(Why::Fault(format!("its volume is bound to node {node}, which is gone")))
         }
         // Somebody changes the membership by hand, and two hands at it are one too many for whoever may come back.
         _ if !roster.foreign.is_empty() => None,
         _ if is_asked(roster, seat) && is_of_no_use(roster, seat) => Some(Why::Asked),
-        Evidence::Unreachable { since } => {
+        Health::Unreachable { since } => {
             let overdue = roster.observed.now >= fails_at(validated, since);
             let why = || format!("unreachable from the leader since {}", seconds(since));
             overdue.then(|| Why::Fault(why()))
         }
-        Evidence::Drained { node } => {
+        Health::Drained { node } => {
             // A learner holds nothing that would be worth waiting for. One that never started would be followed by others
             // that fare no better.
             let is_spare = seat.listed.learner && seat.listed.started();
             let leaves = validated.spec.replacement.on_drain == OnDrain::Migrate || is_spare;
             leaves.then_some(Why::Drain { node })
         }
-        Evidence::Running | Evidence::Restarting | Evidence::Unknown => None,
+        Health::Running | Health::Restarting | Health::Unknown => None,
     }
 }
 
 /// It has not served for a while; or it has no vote, and without it nothing is missing.
 fn is_of_no_use(roster: &Roster<'_>, seat: &Seat<'_>) -> bool {
     let observed = roster.observed;
-    let since = halt::unhealthy_since(observed, &seat.name).filter(|_| !seat.healthy());
+    let since = health::unhealthy_since(observed, &seat.name).filter(|_| !seat.healthy());
     seat.listed.learner || since.is_some_and(|since| observed.now.duration_since(since) >= SICK_AFTER)
 }
 
 /// What is waited for while a member is away, for longer than a restart takes, and has not failed yet.
 pub(super) fn return_of(validated: &Validated, roster: &Roster<'_>) -> Option<WaitingOn> {
     let replaces = validated.spec.replacement.enabled && roster.foreign.is_empty();
-    roster.seats.iter().find_map(|seat| match health::of(roster, seat) {
-        Evidence::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
+    roster.seats.iter().find_map(|seat| match health::classify(roster, seat) {
+        Health::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
         _ if !replaces => None,
-        Evidence::Unreachable { since } if roster.observed.now.duration_since(since) > RESTARTED_WITHIN => {
+        Health::Unreachable { since } if roster.observed.now.duration_since(since) > RESTARTED_WITHIN => {
             Some(WaitingOn::Return { member: seat.name.clone(), replaced_at: fails_at(validated, since) })
         }
         _ => None,

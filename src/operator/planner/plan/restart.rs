@@ -1,15 +1,15 @@
-//! Is everything there that belongs to the members, and nothing else? A member whose process is
-//! gone gets it again on the same disk; a process or disk whose member has left goes.
+//! Recreates missing Pods on their existing volumes, and cleans up after removed members.
 //!
-//! A member that has lost its disk is not started from an empty one, for it would have forgotten
-//! what it voted for; `replace` puts a new member in its place.
+//! A member that lost its volume is never restarted on an empty one, because it would forget its Raft vote.
+//! `replace` handles that case.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{OperationKind, RetentionPolicy};
 
-use super::health::{self, Evidence};
+use super::action::{act, idle, wait};
+use super::health::{self, Health};
 use super::roster::{Roster, Seat, outdated};
-use super::{act, drift, halt, replace, rest, safety, wait};
+use super::{drift, replace, safety};
 use crate::names::{MemberName, REPLACE};
 use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
@@ -31,7 +31,7 @@ pub(super) fn without_list(validated: &Validated, observed: &Observed) -> Plan {
         let process = observed.processes.get(*name);
         let launch = || resume(validated, observed, name, mark);
         let hangs = || hangs(validated, observed, name, mark.voters.len());
-        if let Some(plan) = made_again(validated, name, process, launch).or_else(hangs) {
+        if let Some(plan) = recreate(validated, name, process, launch).or_else(hangs) {
             return plan;
         }
     }
@@ -53,7 +53,7 @@ fn hangs(validated: &Validated, observed: &Observed, name: &MemberName, voters: 
     let fields = outdated(process, &validated.settings);
     let runs = process.state == ProcessState::Running && !process.holds;
     let silent = matches!(observed.answers.get(name), None | Some(Answer::Silent { .. }));
-    let since = halt::unhealthy_since(observed, name)?;
+    let since = health::unhealthy_since(observed, name)?;
     let for_long = observed.now.duration_since(since) >= COMES_UP_WITHIN;
     let changing = observed.processes.iter().any(|(other, process)| {
         let changed = process.state != ProcessState::Running || process.settings == validated.settings;
@@ -98,7 +98,7 @@ pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Option<Pl
             return None;
         }
         // Nor does one come to run whose disk is on a node that is gone.
-        let node_gone = matches!(health::of(roster, seat), Evidence::NodeGone { .. });
+        let node_gone = matches!(health::classify(roster, seat), Health::NodeGone { .. });
         if node_gone || seat.disk.is_some_and(|disk| disk.is_leaving()) {
             return None;
         }
@@ -108,11 +108,11 @@ pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Option<Pl
             let stop = Step::Stop { member: seat.name.clone() };
             return Some(act(stop, reason, OperationKind::Restore, Some(&seat.name)));
         }
-        made_again(validated, &seat.name, seat.process, || join(validated, roster, seat))
+        recreate(validated, &seat.name, seat.process, || join(validated, roster, seat))
     })
 }
 
-fn made_again(
+fn recreate(
     validated: &Validated,
     name: &MemberName,
     process: Option<&Process>,
@@ -241,7 +241,7 @@ fn may_be_listed(roster: &Roster<'_>, name: &MemberName) -> bool {
 }
 
 /// Nothing is to be done: is all well?
-pub(super) fn health(validated: &Validated, roster: &Roster<'_>) -> Plan {
+pub(super) fn check_health(validated: &Validated, roster: &Roster<'_>) -> Plan {
     if let Some(seat) = roster.seats.iter().find(|seat| seat.disk.is_none() && seat.listed.started()) {
         let what = format!(
             "restore the volume of {}, or annotate the resource with {REPLACE}={}",
@@ -251,7 +251,7 @@ pub(super) fn health(validated: &Validated, roster: &Roster<'_>) -> Plan {
         return wait(reason, Some(WaitingOn::Person { what }), None, Some(&seat.name));
     }
     if !roster.foreign.is_empty() {
-        return rest(Reason::ForeignMembers { names: roster.foreign_names() });
+        return idle(Reason::ForeignMembers { names: roster.foreign_names() });
     }
     let members = roster.unhealthy_voters();
     if !members.is_empty() {
@@ -268,7 +268,7 @@ pub(super) fn health(validated: &Validated, roster: &Roster<'_>) -> Plan {
         let reason = Reason::ProcessWithoutMember { member: first.clone() };
         return wait(reason, Some(WaitingOn::Stopping { members: stopping.clone() }), None, None);
     }
-    rest(Reason::AsSpecified)
+    idle(Reason::AsSpecified)
 }
 
 /// A member that is on its way is the end of something; one that runs for a while and says that

@@ -1,12 +1,13 @@
-//! Does every member run with the settings of the spec? They are restarted one at a time, in the
-//! order of their ordinals, the leader last after handing over. The next goes only when the last
-//! one serves again with the new settings, so settings that break a member break one. Who could not come back, for its
-//! disk is on a node that takes nobody, waits for that, and holds up nobody.
+//! Rolling updates: restarts outdated members one at a time, the leader last after a leadership transfer.
+//!
+//! Each member must be healthy again before the next one stops, so a bad setting breaks only one member.
+//! A member whose volume is bound to a cordoned node is skipped until the node is uncordoned.
 
 use kvorum_api::OperationKind;
 
+use super::action::{act, wait};
 use super::roster::{Roster, Seat};
-use super::{act, health, restart, safety, scale, wait};
+use super::{health, removal, restart, safety};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
@@ -28,7 +29,7 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     }
     if roster.is_leader(next.listed.id) && roster.voters() > 1 {
         let leaving = [next.name.clone()];
-        return Some(scale::hand_over(roster, next, &leaving, OperationKind::Roll));
+        return Some(removal::transfer_leadership(roster, next, &leaving, OperationKind::Roll));
     }
     Some(act(Step::Stop { member: next.name.clone() }, reason, OperationKind::Roll, Some(&next.name)))
 }

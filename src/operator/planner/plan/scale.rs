@@ -1,45 +1,41 @@
-//! Are there as many members as wanted? One joins or leaves at a time.
+//! Scales the cluster to `spec.replicas`, one member at a time.
 //!
-//! Out: add as learner, start it, promote it when it is in step, then the next. In: first members
-//! that are down, then learners, then the newest; the leader last of those, after handing over.
-//! Clients are led away from a member before it leaves.
+//! Scaling up adds a learner, starts it, and promotes it once it is in sync. Scaling down removes unhealthy
+//! members first, then learners, then the newest voters. If the leader is among them, it is removed last.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use jiff::SignedDuration;
-use kvorum_api::{OnDrain, OperationKind};
+use kvorum_api::OperationKind;
 
+use super::action::{act, wait};
+use super::removal::{migrating_member, remove_first, serves_clients, target_size, transfer_leadership};
 use super::roster::{Roster, Seat};
-use super::{act, health, replace, safety, wait};
+use super::{health, replace, safety};
 use crate::names::MemberName;
-use crate::observed::{Process, ProcessState};
+use crate::observed::ProcessState;
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
-
-/// A member stays this long after clients are led away from it, until whoever leads them has heard:
-/// in Kubernetes each node within about a second.
-const LED_AWAY_FOR: SignedDuration = SignedDuration::from_millis(1_500);
 
 pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     // Somebody changes the membership by hand: two hands at it are one too many.
     if !roster.foreign.is_empty() {
         return None;
     }
-    let (have, want) = (roster.seats.len(), wanted(validated, roster));
+    let (have, want) = (roster.seats.len(), target_size(validated, roster));
     if have > want {
         let reason = Reason::TooMany { have, want: validated.replicas };
-        return Some(leave(roster, &departing(validated, roster), reason, OperationKind::ScaleIn));
+        return Some(remove_first(roster, &departing(validated, roster), reason, OperationKind::ScaleIn));
     }
     if let Some(leader) = mistaken_leader(roster) {
         let leaves = std::slice::from_ref(&leader.name);
-        return Some(hand_over(roster, leader, leaves, OperationKind::Replace));
+        return Some(transfer_leadership(roster, leader, leaves, OperationKind::Replace));
     }
     if let Some(learner) = roster.learners().next() {
         return Some(promote(validated, roster, learner));
     }
-    let moving = moving(validated, roster).map(|seat| why_moving(roster, seat));
+    let moving = migrating_member(validated, roster).map(|seat| why_moving(roster, seat));
     if have < want {
         let reason = match moving {
             Some(reason) if have >= validated.replicas => reason,
@@ -48,22 +44,7 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
         return Some(scale_out(validated, roster, reason));
     }
     let reason = moving?;
-    Some(leave(roster, &departing(validated, roster), reason, OperationKind::Replace))
-}
-
-/// While a member moves there is one more, so that the cluster is never smaller.
-pub(super) fn wanted(validated: &Validated, roster: &Roster<'_>) -> usize {
-    validated.replicas + usize::from(moving(validated, roster).is_some())
-}
-
-/// The member that a person asks to be moved, as long as it is one; else one that serves and is being
-/// driven from its node.
-pub(super) fn moving<'r, 'o>(validated: &Validated, roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
-    let asked = roster.observed.asked_to_move().and_then(|asked| roster.seat(&asked));
-    let migrates = validated.spec.replacement.on_drain == OnDrain::Migrate;
-    let driven = |seat: &&Seat<'o>| migrates && seat.healthy() && health::driven_from(roster, seat).is_some();
-    let driven = || roster.voting_seats().find(driven);
-    asked.filter(|seat| !seat.listed.learner).or_else(driven)
+    Some(remove_first(roster, &departing(validated, roster), reason, OperationKind::Replace))
 }
 
 /// It leads, and a person says that its data are wrong: whoever joins would copy them.
@@ -85,7 +66,7 @@ fn why_moving(roster: &Roster<'_>, seat: &Seat<'_>) -> Reason {
 /// What adds a member goes on under the name that it began with.
 fn growing(validated: &Validated, roster: &Roster<'_>) -> OperationKind {
     let last = roster.observed.status.operation.as_ref().map(|last| last.kind);
-    let replacing = last == Some(OperationKind::Replace) || moving(validated, roster).is_some();
+    let replacing = last == Some(OperationKind::Replace) || migrating_member(validated, roster).is_some();
     if replacing { OperationKind::Replace } else { OperationKind::ScaleOut }
 }
 
@@ -145,33 +126,6 @@ fn not_yet(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
     }
 }
 
-/// The first of these leaves, if that is safe.
-pub(super) fn leave(
-    roster: &Roster<'_>,
-    victims: &[MemberName],
-    reason: Reason,
-    kind: OperationKind,
-) -> Plan {
-    let operation = Some(kind);
-    let Some(victim) = victims.first().and_then(|name| roster.seat(name)) else {
-        return wait(reason, None, operation, None);
-    };
-    let member = &victim.name;
-    if let Some(waiting_on) = safety::against_removing(roster, victim) {
-        return wait(reason, Some(waiting_on), operation, Some(member));
-    }
-    let still_led: Vec<_> = victims.iter().filter(|name| still_led(roster, name)).cloned().collect();
-    if still_led.contains(member) {
-        let waiting_on = WaitingOn::LedAway { members: still_led };
-        return wait(reason, Some(waiting_on), operation, Some(member));
-    }
-    if roster.is_leader(victim.listed.id) {
-        return hand_over(roster, victim, victims, kind);
-    }
-    let step = Step::Remove { member: member.clone(), id: victim.listed.id };
-    act(step, reason, kind, Some(member))
-}
-
 /// The voters that are about to leave; none as long as the first of them may not.
 pub(super) fn leaving(validated: &Validated, roster: &Roster<'_>) -> BTreeSet<MemberName> {
     let sick = replace::leaves_first(validated, roster);
@@ -185,29 +139,15 @@ pub(super) fn leaving(validated: &Validated, roster: &Roster<'_>) -> BTreeSet<Me
 
 /// Which members are to leave now, in the order in which they do.
 fn departing(validated: &Validated, roster: &Roster<'_>) -> Vec<MemberName> {
-    let (have, want) = (roster.seats.len(), wanted(validated, roster));
+    let (have, want) = (roster.seats.len(), target_size(validated, roster));
     if !roster.foreign.is_empty() || have < want {
         return Vec::new();
     }
-    let moves = moving(validated, roster).filter(|_| roster.learners().next().is_none());
+    let moves = migrating_member(validated, roster).filter(|_| roster.learners().next().is_none());
     match have - want {
         0 => moves.map(|seat| seat.name.clone()).into_iter().collect(),
         over => victims(roster, over),
     }
-}
-
-/// The process of a member to which clients could be led: a voter that is ready.
-fn serves_clients<'a>(roster: &Roster<'a>, name: &MemberName) -> Option<&'a Process> {
-    let seat = roster.seat(name).filter(|seat| !seat.listed.learner)?;
-    seat.process.filter(|process| process.ready)
-}
-
-/// Whether a client on a fresh connection may still be led to the member.
-fn still_led(roster: &Roster<'_>, name: &MemberName) -> bool {
-    let Some(process) = serves_clients(roster, name) else { return false };
-    let now = roster.observed.now;
-    // Told by a clock that may have been turned back since.
-    process.led_away_since.is_none_or(|since| now.duration_since(since).abs() < LED_AWAY_FOR)
 }
 
 /// So many of the members that the cluster can best do without, in the order in which they leave.
@@ -217,25 +157,4 @@ fn victims(roster: &Roster<'_>, count: usize) -> Vec<MemberName> {
     seats.truncate(count);
     seats.sort_by_key(|seat| roster.is_leader(seat.listed.id));
     seats.into_iter().map(|seat| seat.name.clone()).collect()
-}
-
-/// The leader hands over to a member that stays.
-pub(super) fn hand_over(
-    roster: &Roster<'_>,
-    leader: &Seat<'_>,
-    leaving: &[MemberName],
-    operation: OperationKind,
-) -> Plan {
-    let reason = Reason::LeaderGoesLast { member: leader.name.clone() };
-    match roster.successor(leaving) {
-        Some(to) => {
-            let step =
-                Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };
-            act(step, reason, operation, Some(&leader.name))
-        }
-        None => {
-            let waiting_on = WaitingOn::Successor { leader: leader.name.clone() };
-            wait(reason, Some(waiting_on), Some(operation), Some(&leader.name))
-        }
-    }
 }

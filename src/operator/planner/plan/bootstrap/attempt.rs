@@ -1,25 +1,24 @@
-//! How the first members find each other, and with which token: what is latched in the status before
-//! anything is done by it.
+//! The current bootstrap attempt: its members, discovery method, token and grants.
+//!
+//! The attempt is recorded in `status.founding` before the operator acts on it.
 
 use std::collections::BTreeSet;
 
 use kvorum_api::{Bootstrap, DiscoveryBootstrap, Founding, Leave, OperationKind, SrvBootstrap};
 
-use super::{founders, grant, refused};
 use crate::names::MemberName;
-use crate::observed::{Observed, ProcessState, Service, Stand, TokenState};
-use crate::plan::{act, safety, wait};
-use crate::reason::{Reason, Refusal, WaitingOn};
-use crate::settings::Settings;
+use crate::observed::{Observed, Stand};
+use crate::plan::{initial_members, safety};
+use crate::reason::{Reason, Refusal};
 use crate::step::{Plan, Step, Way};
 use crate::validate::Validated;
 
-/// One formation: who, how, and for the how-manieth time.
-pub(super) struct Beginning {
+/// One bootstrap attempt.
+pub(super) struct Attempt {
     pub(super) founders: BTreeSet<u32>,
     pub(super) names: Vec<MemberName>,
     /// 0 where a token is no matter; else from 1 on.
-    pub(super) attempt: u32,
+    pub(super) number: u32,
     pub(super) way: Way,
     /// The token of the operator's own service.
     pub(super) own_token: Option<String>,
@@ -27,9 +26,9 @@ pub(super) struct Beginning {
     again_for: Option<MemberName>,
 }
 
-impl Beginning {
+impl Attempt {
     pub(super) fn of(validated: &Validated, observed: &Observed) -> Self {
-        let founders = founders(validated, observed);
+        let founders = initial_members::ordinals(validated, observed);
         let names: Vec<_> = founders.iter().map(|ordinal| observed.member(*ordinal)).collect();
         let bootstrap = &validated.spec.bootstrap;
         let latched = latched(observed);
@@ -42,19 +41,19 @@ impl Beginning {
         let way = way(bootstrap, observed, own_token.as_deref());
         let behind = |name: &&MemberName| is_of_earlier_attempt(observed, name, attempt);
         let again_for = lost.or_else(|| names.iter().find(behind).cloned()).filter(|_| attempt > 1);
-        Self { founders, names, attempt, way, own_token, again_for }
+        Self { founders, names, number: attempt, way, own_token, again_for }
     }
 
     pub(super) fn reason(&self) -> Reason {
         match &self.again_for {
-            Some(member) => Reason::BeginAgain { member: member.clone(), attempt: self.attempt },
+            Some(member) => Reason::BeginAgain { member: member.clone(), attempt: self.number },
             None => Reason::Form { members: self.names.len() },
         }
     }
 
     /// Its process, if there is one, was made for an attempt that was given up.
     pub(super) fn is_of_earlier_attempt(&self, observed: &Observed, name: &MemberName) -> bool {
-        observed.processes.contains_key(name) && is_of_earlier_attempt(observed, name, self.attempt)
+        observed.processes.contains_key(name) && is_of_earlier_attempt(observed, name, self.number)
     }
 }
 
@@ -85,9 +84,9 @@ fn to_begin_again(observed: &Observed, names: &[MemberName], attempt: u32) -> Op
             && !is_of_earlier_attempt(observed, name, attempt)
     };
     let lost = names.iter().find(lost)?;
-    let nobody_had_leave = names.iter().all(|name| grant::given(observed, name).is_none());
+    let nobody_had_leave = names.iter().all(|name| granted_disk(observed, name).is_none());
     let nobody_has_formed = names.iter().all(|name| observed.unborn(name).is_some())
-        && grant::lost(observed, names).len() < safety::quorum(names.len());
+        && lost_after_grant(observed, names).len() < safety::quorum(names.len());
     (nobody_had_leave || nobody_has_formed).then(|| lost.clone())
 }
 
@@ -114,63 +113,13 @@ fn way(bootstrap: &Bootstrap, observed: &Observed, own_token: Option<&str>) -> W
     }
 }
 
-/// Is the registry ready for the members? The operator's own service is run, a token of others is looked
-/// at before it is used.
-pub(super) fn service(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
-    let (operation, size) = (OperationKind::Form, beginning.names.len());
-    // The members go on without any service once they know each other.
-    let knows = |name| observed.unborn(name).is_some_and(|unborn| unborn.stand != Stand::Searching);
-    let all_know = beginning.names.iter().all(knows);
-    let Some(token) = &beginning.own_token else {
-        // Nobody had leave before that.
-        let have_met = all_know || beginning.names.iter().any(|name| grant::given(observed, name).is_some());
-        return refused::by_the_registry(observed, beginning).filter(|_| !have_met);
-    };
-    let reason = beginning.reason();
-    let waits = |detail: &str| {
-        let waiting_on = WaitingOn::Discovery { detail: detail.to_owned() };
-        wait(reason.clone(), Some(waiting_on), Some(operation), None)
-    };
-    let Some(service) = &observed.registry.service else {
-        let step = Step::ServeDiscovery { token: token.clone(), size };
-        return Some(act(step, reason, operation, None));
-    };
-    if service.state.is_stopping() {
-        return Some(waits("stopping"));
-    }
-    if service.is_over() || is_obsolete(service, &validated.settings.of_discovery(token, size)) {
-        return Some(act(Step::EndDiscovery, reason, operation, None));
-    }
-    if all_know {
-        return None;
-    }
-    if let ProcessState::Starting { detail } | ProcessState::Failing { detail } = &service.state {
-        return Some(waits(detail));
-    }
-    match &observed.registry.token {
-        Some(TokenState::Size(held)) if *held == size => None,
-        Some(TokenState::Size(held)) => Some(waits(&format!("its token is for {held} members"))),
-        Some(TokenState::Silent { detail }) => Some(waits(detail)),
-        Some(TokenState::Bad { text }) => Some(waits(&format!("its token has the invalid size {text}"))),
-        Some(TokenState::Unknown) => Some(waits("its token does not exist yet")),
-        None => Some(waits("starting")),
-    }
-}
-
-/// It holds another token, or the token for another number of members; or it does not run, and the spec may be
-/// what mends that. Nothing is lost by making it again: members register anew.
-fn is_obsolete(service: &Service, wanted: &Settings) -> bool {
-    let runs = service.state == ProcessState::Running;
-    service.settings.token() != wanted.token() || !runs && service.settings != *wanted
-}
-
 /// What the status is to hold of the formation; `None` once there is a cluster.
 pub(crate) fn founding(validated: &Validated, observed: &Observed, plan: &Plan) -> Option<Founding> {
     if observed.cluster_id().is_some() || plan.operation != Some(OperationKind::Form) {
         return observed.status.founding.clone().filter(|_| observed.cluster_id().is_none());
     }
-    let beginning = Beginning::of(validated, observed);
-    let by = match &beginning.way {
+    let attempt = Attempt::of(validated, observed);
+    let by = match &attempt.way {
         Way::List => None,
         Way::Token { url } => Some(url.clone()),
         Way::Keys { token, .. } => Some(token.clone()),
@@ -182,13 +131,33 @@ pub(crate) fn founding(validated: &Validated, observed: &Observed, plan: &Plan) 
         }
         _ => None,
     };
-    let goes_on =
-        !beginning.names.iter().any(|name| is_of_earlier_attempt(observed, name, beginning.attempt));
-    let given = |name: &MemberName| grant::given(observed, name).filter(|_| goes_on);
-    let leave = beginning.names.iter().filter_map(|name| {
+    let goes_on = !attempt.names.iter().any(|name| is_of_earlier_attempt(observed, name, attempt.number));
+    let given = |name: &MemberName| granted_disk(observed, name).filter(|_| goes_on);
+    let leave = attempt.names.iter().filter_map(|name| {
         let disk = granted(name).or_else(|| given(name))?;
         Some(Leave { member: name.to_string(), disk })
     });
-    let attempt = i32::try_from(beginning.attempt.max(1)).unwrap_or(i32::MAX);
+    let attempt = i32::try_from(attempt.number.max(1)).unwrap_or(i32::MAX);
     Some(Founding { attempt, by, leave: leave.collect() })
+}
+
+/// Returns the ID of the member's data directory that last got a grant, from its volume or the status.
+pub(super) fn granted_disk(observed: &Observed, name: &MemberName) -> Option<String> {
+    let marked = observed.disks.get(name).and_then(|disk| disk.mark.as_ref()?.leave.clone());
+    let text = name.to_string();
+    let recorded = || {
+        let founding = observed.status.founding.as_ref()?;
+        Some(founding.leave.iter().find(|leave| leave.member == text)?.disk.clone())
+    };
+    marked.or_else(recorded)
+}
+
+/// Returns the initial members that have lost the data directory that got a grant.
+pub(super) fn lost_after_grant(observed: &Observed, founders: &[MemberName]) -> Vec<MemberName> {
+    let lost = |name: &&MemberName| {
+        let Some(given) = granted_disk(observed, name) else { return false };
+        let shows_another = observed.unborn(name).is_some_and(|unborn| unborn.disk.as_ref() != Some(&given));
+        shows_another || observed.disks.get(name).is_none_or(|disk| observed.is_gone(disk))
+    };
+    founders.iter().filter(lost).cloned().collect()
 }

@@ -1,25 +1,22 @@
-//! Is the cluster formed? Until it is, its first members start together: nothing is at risk while the
-//! cluster is empty, and it is the fastest way. How they find each other is the document's choice
-//! (`way`); from then on members join only through the cluster itself.
+//! Bootstraps a new cluster.
 //!
-//! Who they are is latched on the disks from the first one that is made, so formation goes on with
-//! them whatever happens to the operator or to `replicas` meanwhile. They form only with leave, which is
-//! bound to the very disks that were made for it (`leave`). The cluster counts as formed
-//! when the status, a disk or any member's answer says so, and never again as not formed.
+//! All initial members start together, discover each other as `spec.bootstrap` specifies, and wait for a
+//! bootstrap grant. Once the status, a volume or a member reports a cluster ID, bootstrap never runs again.
 
+mod attempt;
+mod discovery;
 mod grant;
 mod refused;
 mod stranded;
-mod attempt;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) use attempt::founding;
 
-use self::attempt::Beginning;
+use self::attempt::{Attempt, lost_after_grant};
+use super::action::{act, wait};
 use super::adoption::{adoptable, foreign_disks};
-use super::{act, drift, safety, wait};
+use super::{drift, safety};
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed, Process, ProcessState, Stand};
 use crate::reason::{Reason, WaitingOn};
@@ -57,40 +54,21 @@ pub(super) fn plan(validated: &Validated, observed: &Observed, drifted: &[String
     Some(form(validated, observed, drifted))
 }
 
-/// The members that form the cluster: those that are latched on the disks; before there is one,
-/// as many as wanted, with names that were never used.
-pub(super) fn founders(validated: &Validated, observed: &Observed) -> BTreeSet<u32> {
-    let ours = observed.disks.values().filter_map(|disk| disk.mark.as_ref());
-    let mut ours = ours.filter(|mark| mark.owner == observed.cluster.uid && !mark.retired);
-    if let Some(mark) = ours.next() {
-        return mark.voters.clone();
-    }
-    // Their disks are gone; whoever had leave may have formed the cluster.
-    let founding = observed.status.founding.iter().flat_map(|founding| &founding.leave);
-    let told = founding.filter_map(|leave| MemberName::parse(&observed.cluster.name, &leave.member));
-    let told: BTreeSet<_> = told.map(|name| name.ordinal()).collect();
-    if !told.is_empty() {
-        return told;
-    }
-    let first = observed.next_ordinal();
-    (first..).take(validated.replicas).collect()
-}
-
 fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan {
-    let beginning = Beginning::of(validated, observed);
-    founding_hindered(validated, observed, &beginning)
-        .or_else(|| without_disks(observed, &beginning))
-        .or_else(|| stranded::plan(observed, &beginning))
-        .or_else(|| obsolete(validated, observed, &beginning))
-        .or_else(|| attempt::service(validated, observed, &beginning))
-        .or_else(|| start(validated, observed, &beginning))
+    let attempt = Attempt::of(validated, observed);
+    founding_hindered(validated, observed, &attempt)
+        .or_else(|| without_disks(observed, &attempt))
+        .or_else(|| stranded::plan(observed, &attempt))
+        .or_else(|| obsolete(validated, observed, &attempt))
+        .or_else(|| discovery::plan(validated, observed, &attempt))
+        .or_else(|| start(validated, observed, &attempt))
         .or_else(|| surround(validated, observed, drifted))
-        .or_else(|| grant::grant(observed, &beginning))
+        .or_else(|| grant::plan(observed, &attempt))
         .unwrap_or_else(|| {
-            let waiting_on = waits_for(observed, &beginning.names);
-            let plan = wait(beginning.reason(), Some(waiting_on), Some(OperationKind::Form), None);
+            let waiting_on = waits_for(observed, &attempt.names);
+            let plan = wait(attempt.reason(), Some(waiting_on), Some(OperationKind::Form), None);
             let runs = |process: &Process| !process.state.is_starting();
-            let check_again_after = match beginning.names.iter().any(|name| is_coming(observed, name)) {
+            let check_again_after = match attempt.names.iter().any(|name| is_coming(observed, name)) {
                 true if begun_lately(observed) => CHECK_COMING_AFTER,
                 _ if !observed.processes.values().any(runs) => CHECK_STARTING_AFTER,
                 _ => plan.check_again_after,
@@ -100,9 +78,9 @@ fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan 
 }
 
 /// What no waiting mends, or not soon.
-fn founding_hindered(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
-    let lost = grant::lost(observed, &beginning.names);
-    if lost.len() >= safety::quorum(beginning.names.len()) {
+fn founding_hindered(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let lost = lost_after_grant(observed, &attempt.names);
+    if lost.len() >= safety::quorum(attempt.names.len()) {
         let what = "if the data is not needed, delete the KvorumCluster and its volumes, then recreate it";
         let person = Some(WaitingOn::Person { what: what.to_owned() });
         return Some(wait(
@@ -112,39 +90,38 @@ fn founding_hindered(validated: &Validated, observed: &Observed, beginning: &Beg
             None,
         ));
     }
-    refused::plan(validated, observed, beginning)
+    refused::plan(validated, observed, attempt)
 }
 
 /// Founders run and no disk tells who the founders are: the disks are gone, or were looked at too early. Others
 /// under new names would be a second set of founders, so the processes go first; nothing is lost by that.
-fn without_disks(observed: &Observed, beginning: &Beginning) -> Option<Plan> {
-    let known = beginning.names.iter().any(|name| observed.disks.contains_key(name));
+fn without_disks(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let known = attempt.names.iter().any(|name| observed.disks.contains_key(name));
     let mut running = observed.processes.iter().filter(|(_, process)| !process.state.is_over()).peekable();
     if known
         || running.peek().is_none()
-        || beginning.names.iter().any(|name| observed.processes.contains_key(name))
+        || attempt.names.iter().any(|name| observed.processes.contains_key(name))
     {
         return None;
     }
     let kind = OperationKind::Form;
     if let Some((name, _)) = running.clone().find(|(_, process)| !process.state.is_stopping()) {
-        return Some(act(Step::Stop { member: name.clone() }, beginning.reason(), kind, Some(name)));
+        return Some(act(Step::Stop { member: name.clone() }, attempt.reason(), kind, Some(name)));
     }
     let members = running.map(|(name, _)| name.clone()).collect();
-    Some(wait(beginning.reason(), Some(WaitingOn::Stopping { members }), Some(kind), None))
+    Some(wait(attempt.reason(), Some(WaitingOn::Stopping { members }), Some(kind), None))
 }
 
 /// A process that runs into nothing with what it was started with: it was made from an earlier spec, or for
 /// an earlier attempt. Nothing is lost by making it again.
-fn obsolete(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
+fn obsolete(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let obsolete = |name: &&MemberName| {
-        stuck_outdated(validated, observed, name) || beginning.is_of_earlier_attempt(observed, name)
+        stuck_outdated(validated, observed, name) || attempt.is_of_earlier_attempt(observed, name)
     };
     let stops =
         |name: &MemberName| observed.processes.get(name).is_some_and(|process| process.state.is_stopping());
-    let (stopping, stuck): (Vec<_>, Vec<_>) =
-        beginning.names.iter().filter(obsolete).cloned().partition(stops);
-    let reason = beginning.reason();
+    let (stopping, stuck): (Vec<_>, Vec<_>) = attempt.names.iter().filter(obsolete).cloned().partition(stops);
+    let reason = attempt.reason();
     match stuck.first() {
         Some(stuck) => {
             Some(act(Step::Stop { member: stuck.clone() }, reason, OperationKind::Form, Some(stuck)))
@@ -157,18 +134,18 @@ fn obsolete(validated: &Validated, observed: &Observed, beginning: &Beginning) -
     }
 }
 
-fn start(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
+fn start(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let absent = |name: &&MemberName| {
         observed.processes.get(name).is_none_or(|process| process.state.is_over())
             || !observed.disks.contains_key(name)
     };
-    let launches: Vec<_> = beginning.names.iter().filter(absent).collect();
+    let launches: Vec<_> = attempt.names.iter().filter(absent).collect();
     if launches.is_empty() {
         return None;
     }
-    let launches = launches.into_iter().map(|name| launch(validated, observed, name, beginning)).collect();
+    let launches = launches.into_iter().map(|name| launch(validated, observed, name, attempt)).collect();
     let surroundings = drift::surroundings(validated, observed);
-    Some(act(Step::Form { surroundings, launches }, beginning.reason(), OperationKind::Form, None))
+    Some(act(Step::Form { surroundings, launches }, attempt.reason(), OperationKind::Form, None))
 }
 
 fn surround(validated: &Validated, observed: &Observed, drifted: &[String]) -> Option<Plan> {
@@ -229,14 +206,14 @@ fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
     })
 }
 
-fn launch(validated: &Validated, observed: &Observed, name: &MemberName, beginning: &Beginning) -> Launch {
-    let all = beginning.names.iter();
+fn launch(validated: &Validated, observed: &Observed, name: &MemberName, attempt: &Attempt) -> Launch {
+    let all = attempt.names.iter();
     let held = observed.disks.get(name).and_then(|disk| disk.mark.as_ref());
-    let held = held.filter(|mark| mark.attempt == beginning.attempt);
+    let held = held.filter(|mark| mark.attempt == attempt.number);
     Launch {
         member: name.clone(),
         birth: Birth::Found,
-        way: beginning.way.clone(),
+        way: attempt.way.clone(),
         initial_cluster: all.map(|name| (name.to_string(), observed.addressing.peer_url(name))).collect(),
         token: validated.uid.clone(),
         settings: validated.settings.clone(),
@@ -245,9 +222,9 @@ fn launch(validated: &Validated, observed: &Observed, name: &MemberName, beginni
             owner: validated.uid.clone(),
             cluster_id: None,
             member_id: None,
-            voters: beginning.founders.clone(),
-            next_ordinal: beginning.founders.last().map_or(0, |last| last + 1).max(observed.next_ordinal()),
-            attempt: beginning.attempt,
+            voters: attempt.founders.clone(),
+            next_ordinal: attempt.founders.last().map_or(0, |last| last + 1).max(observed.next_ordinal()),
+            attempt: attempt.number,
             leave: held.and_then(|mark| mark.leave.clone()),
             epoch: Epoch::default(),
             token: None,

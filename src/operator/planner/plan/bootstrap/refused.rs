@@ -6,10 +6,10 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use kvorum_api::{ConditionStatus, ConditionType, OperationKind};
 
-use super::attempt::Beginning;
+use super::attempt::Attempt;
 use crate::names::MemberName;
 use crate::observed::{Answer, Observed, Stand, TokenState, Unborn};
-use crate::plan::{act, wait};
+use crate::plan::action::{act, wait};
 use crate::reason::{Reason, Refusal, WaitingOn};
 use crate::step::{Plan, Step, Way};
 use crate::validate::Validated;
@@ -35,18 +35,18 @@ pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, St
 const CHECK_REFUSED_AFTER: Duration = Duration::from_secs(5);
 
 /// What a refused founder means for all of them.
-pub(super) fn plan(validated: &Validated, observed: &Observed, beginning: &Beginning) -> Option<Plan> {
+pub(super) fn plan(validated: &Validated, observed: &Observed, attempt: &Attempt) -> Option<Plan> {
     let refused = |name: &&MemberName| {
         let given_up = why(observed, name).is_some();
         let process = observed.processes.get(name);
         let mended = process
             .is_none_or(|process| process.state.is_stopping() || process.settings != validated.settings);
-        given_up && !mended && !beginning.is_of_earlier_attempt(observed, name)
+        given_up && !mended && !attempt.is_of_earlier_attempt(observed, name)
     };
-    let name = beginning.names.iter().find(refused)?;
+    let name = attempt.names.iter().find(refused)?;
     let (refusal, why) = why(observed, name)?;
     let reason = Reason::FoundingRefused { refusal, detail: format!("{name} cannot bootstrap: {why}") };
-    let what = refusal.way_out(beginning.names.len());
+    let what = refusal.way_out(attempt.names.len());
     if !refusal.may_pass() {
         let person = WaitingOn::Person { what };
         return Some(seldom(wait(reason, Some(person), Some(OperationKind::Form), Some(name))));
@@ -73,9 +73,9 @@ fn since(observed: &Observed, refusal: Refusal) -> Timestamp {
 }
 
 /// What a registry that is not ours holds against the token, before any member has used it.
-pub(super) fn by_the_registry(observed: &Observed, beginning: &Beginning) -> Option<Plan> {
-    let size = beginning.names.len();
-    let place = match &beginning.way {
+pub(super) fn by_the_registry(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let size = attempt.names.len();
+    let place = match &attempt.way {
         Way::Token { url } => url.clone(),
         Way::Keys { endpoints, token } => format!("{token} at {}", endpoints.join(",")),
         Way::List | Way::Records { .. } => return None,

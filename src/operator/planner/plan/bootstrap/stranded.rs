@@ -3,18 +3,18 @@
 
 use kvorum_api::{OperationKind, RetentionPolicy};
 
-use super::attempt::Beginning;
-use super::grant;
+use super::attempt::{Attempt, granted_disk};
+
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::plan::{act, wait};
+use crate::plan::action::{act, wait};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
 
 /// The next step towards another disk for the first founder that needs one. Too many that had leave are
 /// no matter here: then it is told that the cluster may have been formed and lost.
-pub(super) fn plan(observed: &Observed, beginning: &Beginning) -> Option<Plan> {
-    let (name, reason) = beginning.names.iter().find_map(|name| Some((name, gone(observed, name)?)))?;
+pub(super) fn plan(observed: &Observed, attempt: &Attempt) -> Option<Plan> {
+    let (name, reason) = attempt.names.iter().find_map(|name| Some((name, gone(observed, name)?)))?;
     let kind = OperationKind::Form;
     let waits = |on| Some(wait(reason.clone(), Some(on), Some(kind), Some(name)));
     if let Some(process) = observed.processes.get(name).filter(|process| !process.state.is_over()) {
@@ -27,9 +27,9 @@ pub(super) fn plan(observed: &Observed, beginning: &Beginning) -> Option<Plan> {
         return waits(WaitingOn::DiskLeaving { member: name.clone() });
     }
     // Whoever had leave may have formed the cluster with the others, unless these say that they have not.
-    let others = beginning.names.iter().filter(|other| *other != name);
+    let others = attempt.names.iter().filter(|other| *other != name);
     let silent: Vec<_> = others.filter(|other| observed.unborn(other).is_none()).cloned().collect();
-    if grant::given(observed, name).is_some() && !silent.is_empty() {
+    if granted_disk(observed, name).is_some() && !silent.is_empty() {
         return waits(WaitingOn::Starting { members: silent });
     }
     let step = Step::ReleaseDisk { member: name.clone(), policy: RetentionPolicy::Delete };

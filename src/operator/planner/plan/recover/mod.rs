@@ -1,25 +1,21 @@
-//! Has the cluster lost its majority for good? Then one member that is left begins it anew, and the
-//! others join that as new members.
+//! Disaster recovery after permanent quorum loss: forces a new cluster from one survivor.
 //!
 //! ```text
-//! suspect   no majority serves, for a while
-//! revive    whoever may have a good disk is started (restore); that ends nearly every such incident
-//! judge     by what is seen only: unless enough disks are known to be lost, it ends here
-//! hold      those that are left are started anew to hold still and say where they stand; when half of the
-//!           detection window is over, so that they have said it at its end
-//! plan      kvorum_core::recovery: the source, the verdict, what is given up; published before anything is done
-//! decide    the spec's policy, or a person
-//! fence     the others are held or stopped, until they could not be a majority
-//! rebuild   the source's disk gets a token and begins a new life of the cluster, once
+//! suspect   the cluster has no quorum
+//! restart   start every member that may have an intact volume, which resolves most incidents
+//! classify  continue only if so many volumes are known to be lost that quorum cannot return
+//! inspect   halfway through the detection window, restart the survivors in inspect-only mode
+//! plan      choose the source and publish the possible data loss (kvorum_core::recovery)
+//! approve   by spec.recovery.policy or by the user
+//! fence     stop old members until they cannot form a quorum
+//! rebuild   start the source with a single-use token, which begins a new epoch
 //! ```
 //!
-//! Then there is a list of members again, with one in it, and `scale` brings it to its size. What has
-//! been begun stands in the status and on the source's disk; all else is found anew in each pass, so
-//! that it may be called off until then. A source that is lost or refuses to begin anew is judged like
-//! any other disk.
+//! `scale` then grows the single-member cluster to its size. The start of the rebuild is recorded in the status
+//! and on the source's volume. Earlier stages are recomputed in each reconcile, so they can be cancelled. If the
+//! source is lost or rejects the token, planning starts again.
 //!
-//! A person may do the same by hand, with kvorumctl, and is asked to where the spec says so or no plan can be
-//! made: a disk that is found in a later life than was known is started, and is the cluster from then on.
+//! The user can also recover with kvorumctl. The operator then adopts the volume that has the later epoch.
 
 mod judge;
 mod record;
@@ -30,8 +26,9 @@ pub use self::record::record_guard;
 pub(crate) use self::record::{record, record_change, take_back};
 
 use self::judge::{Fate, Judged, Members, Window};
+use super::action::{act, wait};
+use super::restart;
 use super::safety::quorum;
-use super::{act, halt, restart, wait};
 use crate::names::{CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName};
 use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState, Stand};
 use crate::reason::{Halt, Reason, RecoveryStage, WaitingOn};
@@ -56,7 +53,7 @@ pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
     let forming = observed.status.operation.as_ref().is_some_and(|last| last.kind == OperationKind::Form);
     // What can be read of a damaged disk may be given up as well.
     let is_whole = !members.all.is_empty() && !members.all_lost();
-    if members.nothing_left() || (!is_whole && is_given_up(observed)) {
+    if members.nothing_left() || (!is_whole && observed.is_data_loss_confirmed()) {
         return all_lost(observed, &members);
     }
     if members.all.is_empty() || forming {
@@ -327,7 +324,7 @@ fn rebuild(validated: &Validated, observed: &Observed, begun: &RecoveryPlan, sou
                 {
                     return stop(reason);
                 }
-                Some(Answer::TooOld { needs }) => halt::person(&Halt::TooOld { needs: needs.clone() }),
+                Some(Answer::TooOld { needs }) => Halt::TooOld { needs: needs.clone() }.manual_action(),
                 _ => Some(WaitingOn::Starting { members: vec![source.clone()] }),
             };
             wait(reason, waiting_on, Some(kind), Some(source))
@@ -378,12 +375,6 @@ fn launch(
     Some(restart::joining(validated, source, alone, mark))
 }
 
-/// A person has given this very cluster up for an empty one.
-pub(super) fn is_given_up(observed: &Observed) -> bool {
-    let confirmed = observed.confirmed.empty.as_deref();
-    confirmed.is_some() && confirmed == observed.cluster_id().map(|cluster| cluster.to_string()).as_deref()
-}
-
 /// Nothing is left of the cluster. An empty one takes its place only if a person says so of this very
 /// cluster; what is left of processes and disks goes first.
 fn all_lost(observed: &Observed, members: &Members<'_>) -> Plan {
@@ -391,7 +382,7 @@ fn all_lost(observed: &Observed, members: &Members<'_>) -> Plan {
     let Some(cluster) = observed.cluster_id() else {
         return wait(data_lost(), Some(WaitingOn::Answers), None, None);
     };
-    if !is_given_up(observed) {
+    if !observed.is_data_loss_confirmed() {
         let what = format!(
             "restore a volume, or discard all data and start an empty cluster by annotating the \
              resource with {CONFIRM_EMPTY}={cluster}"

@@ -1,0 +1,98 @@
+//! Graceful member removal, shared by scaling and replacement.
+//!
+//! A member is taken out of the Service endpoints, transfers leadership if it is the leader, and is then removed.
+//! A member that migrates to a new volume is removed only after its replacement has joined.
+
+use jiff::SignedDuration;
+use kvorum_api::{OnDrain, OperationKind};
+
+use super::action::{act, wait};
+use super::roster::{Roster, Seat};
+use super::{health, safety};
+use crate::names::MemberName;
+use crate::observed::Process;
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::Validated;
+
+/// Time for an endpoint change to reach every node. kube-proxy needs about a second.
+const ENDPOINT_PROPAGATION: SignedDuration = SignedDuration::from_millis(1_500);
+
+/// Returns `spec.replicas`, plus one while a member migrates.
+pub(super) fn target_size(validated: &Validated, roster: &Roster<'_>) -> usize {
+    validated.replicas + usize::from(migrating_member(validated, roster).is_some())
+}
+
+/// Returns the voter that the user asked to replace, or else a healthy voter whose node is being drained.
+pub(super) fn migrating_member<'r, 'o>(
+    validated: &Validated,
+    roster: &'r Roster<'o>,
+) -> Option<&'r Seat<'o>> {
+    let asked = roster.observed.asked_to_move().and_then(|asked| roster.seat(&asked));
+    let migrates = validated.spec.replacement.on_drain == OnDrain::Migrate;
+    let driven = |seat: &&Seat<'o>| migrates && seat.healthy() && health::driven_from(roster, seat).is_some();
+    let driven = || roster.voting_seats().find(driven);
+    asked.filter(|seat| !seat.listed.learner).or_else(driven)
+}
+
+/// Plans the next safe step towards removing the first of `victims`.
+pub(super) fn remove_first(
+    roster: &Roster<'_>,
+    victims: &[MemberName],
+    reason: Reason,
+    kind: OperationKind,
+) -> Plan {
+    let operation = Some(kind);
+    let Some(victim) = victims.first().and_then(|name| roster.seat(name)) else {
+        return wait(reason, None, operation, None);
+    };
+    let member = &victim.name;
+    if let Some(waiting_on) = safety::against_removing(roster, victim) {
+        return wait(reason, Some(waiting_on), operation, Some(member));
+    }
+    let still_routed: Vec<_> = victims.iter().filter(|name| still_routed(roster, name)).cloned().collect();
+    if still_routed.contains(member) {
+        let waiting_on = WaitingOn::LedAway { members: still_routed };
+        return wait(reason, Some(waiting_on), operation, Some(member));
+    }
+    if roster.is_leader(victim.listed.id) {
+        return transfer_leadership(roster, victim, victims, kind);
+    }
+    let step = Step::Remove { member: member.clone(), id: victim.listed.id };
+    act(step, reason, kind, Some(member))
+}
+
+/// Returns the member's process if the member is a ready voter.
+pub(super) fn serves_clients<'a>(roster: &Roster<'a>, name: &MemberName) -> Option<&'a Process> {
+    let seat = roster.seat(name).filter(|seat| !seat.listed.learner)?;
+    seat.process.filter(|process| process.ready)
+}
+
+/// Returns whether new client connections may still be routed to the member.
+fn still_routed(roster: &Roster<'_>, name: &MemberName) -> bool {
+    let Some(process) = serves_clients(roster, name) else { return false };
+    let now = roster.observed.now;
+    // The clock may have been set back.
+    process.led_away_since.is_none_or(|since| now.duration_since(since).abs() < ENDPOINT_PROPAGATION)
+}
+
+/// Transfers leadership to a member that is not in `leaving`.
+pub(super) fn transfer_leadership(
+    roster: &Roster<'_>,
+    leader: &Seat<'_>,
+    leaving: &[MemberName],
+    operation: OperationKind,
+) -> Plan {
+    let reason = Reason::LeaderGoesLast { member: leader.name.clone() };
+    match roster.successor(leaving) {
+        Some(to) => {
+            let step =
+                Step::MoveLeader { from: leader.name.clone(), to: to.name.clone(), to_id: to.listed.id };
+            act(step, reason, operation, Some(&leader.name))
+        }
+        None => {
+            let waiting_on = WaitingOn::Successor { leader: leader.name.clone() };
+            wait(reason, Some(waiting_on), Some(operation), Some(&leader.name))
+        }
+    }
+}
