@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
-# Installs the programs that the tests compare Kvorum with or run it in.
+# Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
-#   install.sh etcd    etcd 3.7 and 3.5, and discovery.etcd.io where apt has it; needs no root
-#   install.sh kube    Kubernetes, CoreDNS, helm, and Debian's container packages
-#   install.sh lint    shellcheck and cargo-deny
-#   install.sh all     the first two (the default)
+#   install.sh etcd         etcd 3.7 and 3.5, and discovery.etcd.io if apt has it
+#   install.sh kube         Kubernetes, CoreDNS, helm and Debian's container packages (needs root)
+#   install.sh all          both of the above (the default)
+#   install.sh helm         helm and CoreDNS only
+#   install.sh lint         shellcheck and cargo-deny
+#   install.sh mutants      cargo-mutants
+#   install.sh kvorum-0.1   the programs of Kvorum 0.1, for the upgrade tests
 #
-# The last line printed is the folder that holds the programs; it is the same
-# on every run. Each folder beside this script is one part: its files are what
-# the part is made from, and build.sh makes it. A part is built once for each
-# content of its folder, outside the tree, and again only if that changes.
+# The last line of output is the directory that holds the programs. Each directory
+# beside this script is one part, built by its build.sh. A part is rebuilt only
+# when the content of its directory changes.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -19,20 +21,23 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | lint | all) ;;
-    *) fail "'$wanted' is not a set of tools: give etcd, kube, lint or all" ;;
+    etcd | kube | all | helm | lint | mutants | kvorum-0.1) ;;
+    *) fail "unknown tool set '$wanted': use etcd, kube, all, helm, lint, mutants or kvorum-0.1" ;;
   esac
 
   mkdir -p "$cache/bin"
   # One builder at a time: a second caller waits here and then finds it all done.
   exec 9>"$cache/lock"
   flock 9
-  # Whatever a build cut short has left.
+  # Removes the leftovers of an interrupted build.
   rm -rf "$cache"/.[a-z]*
 
   case $wanted in etcd | all) install_parts etcd etcd-3.5; install_optional discovery ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
-  [[ $wanted != lint ]] || install_parts lint
+  case $wanted in
+    helm) install_parts addons ;;
+    lint | mutants | kvorum-0.1) install_parts "$wanted" ;;
+  esac
   echo "$cache/bin"
 }
 
@@ -44,10 +49,9 @@ install_parts() {
   done
 }
 
-# A part that not every machine can have; the test that wants it says that it
-# was skipped.
+# Not every machine can install this part. Its test reports that it was skipped.
 install_optional() {
-  (install_parts "$1") || say "$1 cannot be had on this machine; its test is skipped"
+  (install_parts "$1") || say "$1 is not available on this machine; its test is skipped"
 }
 
 # The folder of a part is named after a hash of what the part is made from.
@@ -57,19 +61,14 @@ folder_of() {
   echo "$cache/$1-$hash"
 }
 
-# Builds into a folder of another name, so that a build cut short leaves nothing
-# that a later run could take for a whole one.
+# Builds in a temporary directory, so an interrupted build never looks complete.
 build() {
   local part=$1 folder partial started=$SECONDS
   folder=$(folder_of "$part")
   partial=$(mktemp -d "$cache/.$part-XXXXXX")
   chmod 755 "$partial"
 
-  case $part in
-    go | etcd-3.5 | lint) need_pip ;;
-    discovery) ;;
-    *) need_go ;;
-  esac
+  [[ ! -f $here/$part/go.mod ]] || need_go
   say "building $part"
   if ! "$here/$part/build.sh" "$partial" >"$partial.log" 2>&1; then
     tail -n 30 "$partial.log" >&2
@@ -81,9 +80,8 @@ build() {
   say "built $part in $((SECONDS - started)) s"
 }
 
-# Each link is replaced by a rename: whoever runs a program meanwhile finds
-# either the old or the new one. The links are relative, so that the cache can
-# be seen at another path, as the nodes of tests/kube do.
+# Replaces each link atomically. The links are relative because the nodes of
+# tests/kube mount the cache at another path.
 link() {
   local folder program
   folder=$(folder_of "$1")
@@ -110,8 +108,6 @@ go_is_new_enough() {
   found=$(go env GOVERSION 2>/dev/null) || return 1
   [[ $(printf '%s\n' "$wanted" "${found#go}" | sort -V | head -n 1) == "$wanted" ]]
 }
-
-need_pip() { python3 -m pip --version >/dev/null 2>&1 || apt_install python3-pip; }
 
 install_packages() {
   local package missing=()

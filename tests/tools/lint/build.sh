@@ -1,14 +1,27 @@
 #!/usr/bin/env bash
-# Puts shellcheck and cargo-deny into the folder $1.
+# Puts shellcheck and cargo-deny into the directory $1. Prefers conda-forge's builds.
 set -euo pipefail
 cd "$(dirname "$0")"
+source ../packages.sh
 
-python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore \
-  --no-deps --require-hashes --target "$1/python" -r requirements.txt
-mv "$1/python/bin/shellcheck" "$1"
-rm -r "$1/python"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
 
-target=$(mktemp -d)
-trap 'rm -rf "$target"' EXIT
-cargo install --quiet --locked --version 0.22.2 --root "$target/root" --target-dir "$target/build" cargo-deny
-mv "$target/root/bin/cargo-deny" "$1"
+if conda_unpack "$work/shellcheck" shellcheck=0.11.0; then
+  cp "$work/shellcheck/bin/shellcheck" "$1"
+elif command -v shellcheck >/dev/null; then
+  cp "$(command -v shellcheck)" "$1"
+elif apt_unpack "$work" shellcheck; then
+  cp "$work/usr/bin/shellcheck" "$1"
+else
+  echo "cannot get shellcheck from micromamba or apt: install it and run this again" >&2
+  exit 1
+fi
+
+deny=0.19.0
+conda_unpack "$work/deny" "cargo-deny=$deny" || cargo_install "$work/deny" cargo-deny "$deny"
+cp "$work/deny/bin/cargo-deny" "$1"
+
+# Fails here if a shared library is missing.
+"$1/shellcheck" --version
+"$1/cargo-deny" --version
