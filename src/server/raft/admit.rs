@@ -35,7 +35,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let is_any_waiting = waiting(&metrics.borrow_watched()).next().is_some();
         match arrived {
             Some(member) if change::admit(&shared, member).await => {
-                tracing::info!(%member, "member votes from now on");
+                tracing::info!(%member, "new member caught up and became a voter");
             }
             // Another change is on its way, or the leadership went.
             Some(_) => sleep(shared.timing.heartbeat).await,

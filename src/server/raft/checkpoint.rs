@@ -93,7 +93,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (Some(frozen), Some(last)) = (self.frozen.take(), self.last) else {
-            return Err(io::Error::other("nothing is applied yet, or a checkpoint of it was built already"));
+            return Err(io::Error::other("no applied state to write to a checkpoint"));
         };
         let (checkpoints, position) = (self.checkpoints.clone(), position(&last));
         let meta = codec::checkpoint_meta(&last, &self.membership);
@@ -108,7 +108,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             // The last one and the log behind it hold all: the member goes on, and tries again when the next one is due. To
             // openraft every error is the end. A checkpoint of nothing is older than any, and changes nothing.
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-                tracing::warn!(%error, "no checkpoint is written, and the log grows");
+                tracing::warn!(%error, "skipped a checkpoint because the disk is full; the WAL keeps growing");
                 return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Nothing });
             }
             written => written?,

@@ -4,6 +4,7 @@
 //! position   term u64, index u64
 //! vote       term u64, member u64, committed u8
 //! payload    kind u8: 0 blank | 1 proposal, then the envelope | 2 membership, then JSON
+//!                     | 3 feature level change, then the envelope
 //! ```
 //! A membership is rare and small, so it may be JSON; everything else is read in place.
 
@@ -11,8 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
+use kvorum_state::apply::{Command, Envelope, ProposalId};
+use kvorum_storage::UnsupportedVersion;
 use serde::{Deserialize, Serialize};
 
 use super::types::{
@@ -22,6 +26,8 @@ use super::types::{
 const BLANK: u8 = 0;
 const PROPOSAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
+/// A kind of its own, so that the log store finds it without decoding, and 0.1 rejects it before storing it.
+const RAISE_LEVEL: u8 = 3;
 
 /// Largest envelope, whatever the flags allow: records of the log and frames between members end at 1 GiB, and an entry
 /// that no member can read again would stop them all for good.
@@ -87,6 +93,37 @@ pub(super) fn envelope(proposal: &Proposal) -> Bytes {
     proposal.0.slice(1..)
 }
 
+pub(super) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
+    Envelope::decode(envelope(proposal)).map_err(|error| match error.is_newer {
+        true => UnsupportedVersion(error.to_string()).into(),
+        false => bad(error.to_string()),
+    })
+}
+
+/// Decodes what a follower forwarded. Only the leader creates entries of the other kinds.
+pub(super) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
+    match bytes.first() {
+        Some(&PROPOSAL) => decode_envelope(&Proposal(bytes.clone())),
+        _ => Err(bad("the entry is not a proposal".into())),
+    }
+}
+
+/// Encodes the entry that raises the cluster feature level.
+pub(super) fn raise_level(level: FeatureLevel) -> Proposal {
+    let envelope = Envelope { id: ProposalId::default(), command: Command::RaiseFeatureLevel(level) };
+    Proposal([&[RAISE_LEVEL], &envelope.encode()[..]].concat().into())
+}
+
+/// Returns the new level if `payload` came from [`raise_level`].
+pub(super) fn raised_level(payload: &Payload) -> io::Result<Option<FeatureLevel>> {
+    match payload {
+        Payload::Normal(proposal) if proposal.0.first() == Some(&RAISE_LEVEL) => {
+            Ok(Some(decode_envelope(proposal)?.command.feature_level()))
+        }
+        _ => Ok(None),
+    }
+}
+
 pub(super) fn payload_bytes(payload: &Payload) -> Bytes {
     match payload {
         Payload::Blank => Bytes::from_static(&[BLANK]),
@@ -106,10 +143,10 @@ pub(super) fn is_membership(payload: &[u8]) -> bool {
 pub(super) fn payload(bytes: Bytes) -> io::Result<Payload> {
     match bytes.first() {
         Some(&BLANK) => Ok(Payload::Blank),
-        Some(&PROPOSAL) => Ok(Payload::Normal(Proposal(bytes))),
+        Some(&(PROPOSAL | RAISE_LEVEL)) => Ok(Payload::Normal(Proposal(bytes))),
         Some(&MEMBERSHIP) => Ok(Payload::Membership(membership_from_json(&bytes[1..])?)),
-        Some(other) => Err(bad(format!("log entry is of unknown kind {other}; kinds 0 to 2 are known"))),
-        None => Err(bad("log entry is empty; at least its kind byte is expected".into())),
+        Some(other) => Err(UnsupportedVersion(format!("log entry has the unknown kind {other}")).into()),
+        None => Err(bad("log entry is empty".into())),
     }
 }
 
@@ -129,7 +166,12 @@ fn membership_json(membership: &Membership) -> Vec<u8> {
 }
 
 fn membership_from_json(bytes: &[u8]) -> io::Result<Membership> {
-    let document: MembershipDocument = serde_json::from_slice(bytes)?;
+    let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(bytes), None);
+    let document: MembershipDocument =
+        serde_ignored::deserialize(&mut json, |field| unknown = Some(field.to_string()))?;
+    if let Some(field) = unknown {
+        return Err(UnsupportedVersion(format!("the membership has the unknown field {field}")).into());
+    }
     let members: BTreeMap<_, _> = document.members.into_iter().map(|member| (member.id, member)).collect();
     Membership::new(document.voters, members).map_err(|error| bad(error.to_string()))
 }
@@ -165,7 +207,7 @@ pub(super) fn get_u64(from: &mut impl Buf) -> io::Result<u64> {
 pub(super) fn get_bytes(from: &mut Bytes) -> io::Result<Bytes> {
     let length = get_u32(from)? as usize;
     if from.len() < length {
-        return Err(bad(format!("{length} bytes are announced and {} are there", from.len())));
+        return Err(bad(format!("expected {length} bytes, found {}", from.len())));
     }
     Ok(from.split_to(length))
 }
@@ -180,7 +222,7 @@ pub(super) fn bad(what: String) -> io::Error {
 }
 
 fn short(error: bytes::TryGetError) -> io::Error {
-    bad(format!("message ends too early: {error}"))
+    bad(format!("truncated message: {error}"))
 }
 
 #[cfg(test)]

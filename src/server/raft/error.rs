@@ -1,5 +1,6 @@
 //! Why a call on the [`super::Handle`] did not do what it was asked.
 
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
 use kvorum_state::apply::Rejection;
 
@@ -37,6 +38,11 @@ pub enum Error {
     TimeoutLeaderTransfer,
     #[error("server stopped")]
     Stopped,
+    #[error(
+        "{what} needs cluster feature level {needed}, but the cluster is at level {current}; upgrade every member \
+         and remove --kvorum-max-feature-level or spec.featureLevel"
+    )]
+    FeatureLevelTooLow { what: &'static str, needed: FeatureLevel, current: FeatureLevel },
 }
 
 /// Why this member cannot go on; it must stop, and its process with it.
@@ -54,7 +60,7 @@ pub enum StartError {
     #[error("raft thread cannot be started: {0}")]
     Thread(#[source] std::io::Error),
     #[error(
-        "heartbeat interval {heartbeat_ms} ms and election timeout {election_ms} ms do not fit: {reason}"
+        "heartbeat interval {heartbeat_ms} ms and election timeout {election_ms} ms are incompatible: {reason}"
     )]
     Timing { heartbeat_ms: u64, election_ms: u64, reason: String },
     #[error("raft cannot be started: {0}")]

@@ -89,7 +89,7 @@ async fn campaign(shared: &Shared, lost: Leadership) {
     if shared.status().term != Term(lost.term) || shared.campaigns.is_any_after(lost.term) {
         return;
     }
-    tracing::info!(leader = %lost.leader, term = lost.term, "campaigning, for a quorum lost its links to the leader");
+    tracing::info!(leader = %lost.leader, term = lost.term, "starting an election because a quorum lost its connections to the leader");
     if let Err(error) = raft.trigger().elect(false).await {
         tracing::debug!(%error, "cannot campaign");
     }

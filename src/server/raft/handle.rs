@@ -18,7 +18,7 @@ use super::peers::PeerState;
 use super::proposals::Proposed;
 use super::shared::Shared;
 use super::status::Status;
-use super::{codec, found, position, transfer, transport};
+use super::{codec, feature_level, found, position, transfer, transport};
 
 /// etcd's gate: no new proposals while so many committed entries are not applied yet.
 const BACKLOG_MAX: u64 = 5000;
@@ -42,10 +42,12 @@ impl Handle {
     /// Proposes a command and waits until this member has applied it.
     ///
     /// # Errors
-    /// [`Error::TooLarge`], [`Error::TooManyRequests`] before it is sent; [`Error::Rejected`] when it
+    /// [`Error::FeatureLevelTooLow`], [`Error::TooLarge`],
+    /// [`Error::TooManyRequests`] before it is sent; [`Error::Rejected`] when it
     /// was applied and refused; after the others but [`Error::Stopped`] it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
         let shared = &*self.shared;
+        feature_level::require(shared, command.name(), command.feature_level())?;
         if shared.committed() > shared.applied.index() + BACKLOG_MAX {
             return Err(Error::TooManyRequests);
         }
@@ -81,6 +83,11 @@ impl Handle {
     /// [`Error::NotLeader`], [`Error::BadTransferee`], [`Error::TimeoutLeaderTransfer`].
     pub async fn move_leader(&self, target: MemberId) -> Result<(), Error> {
         transfer::to(&self.shared, target, self.shared.request_deadline()).await
+    }
+
+    /// Waits until the feature level is as high as the members allow, but at most for a request timeout.
+    pub async fn wait_for_feature_level(&self) {
+        feature_level::wait_until_settled(&self.shared).await;
     }
 
     pub fn status(&self) -> Status {
@@ -147,7 +154,7 @@ impl Handle {
         if shared.status().is_leader() && shared.state.members().voters().count() > 1 {
             let outcome = transfer::to_best(shared, Instant::now() + hand_over_within).await;
             if let Err(error) = outcome {
-                tracing::warn!(%error, "leadership was not handed over");
+                tracing::warn!(%error, "leadership transfer failed");
             }
         }
         shared.stop.cancel();

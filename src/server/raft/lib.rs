@@ -43,11 +43,14 @@ mod codec;
 mod courier;
 mod error;
 mod failover;
+mod feature_level;
 mod flushed;
+mod format;
 mod found;
 mod handle;
 mod heartbeat;
 mod leadership;
+mod level_store;
 mod log_store;
 mod peers;
 mod position;
@@ -69,7 +72,10 @@ mod types;
 
 pub use self::change::Condition;
 pub use self::error::{Error, Fault, StartError};
+#[doc(hidden)]
+pub use self::format::find_newer_format;
 pub use self::handle::Handle;
+pub use self::level_store::FeatureLevels;
 pub use self::peers::PeerState;
 pub use self::position::inspect;
 pub use self::probes::ClockDifference;

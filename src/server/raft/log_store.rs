@@ -17,10 +17,12 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 
 use super::codec;
 use super::flushed::Flushed;
 use super::leadership::Promise;
+use super::level_store::LevelStore;
 use super::types::{Entry, LogId, TypeConfig, Vote};
 
 /// An entry, and perhaps what is committed. More come only when there is much to do.
@@ -33,6 +35,7 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub(super) struct LogStore {
     wal: Wal,
+    levels: LevelStore,
     promise: Promise,
     committed: Option<LogId>,
     hint: CommittedHint,
@@ -85,13 +88,13 @@ async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
         // Nobody waits any more only when Raft is stopping.
         let _ = done.send(result);
     });
-    written.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
+    written.await.map_err(|_| io::Error::other("the WAL writer has stopped"))?
 }
 
 impl LogStore {
     /// # Errors
     /// `InvalidData` when a record that the log recovered cannot be decoded.
-    pub(super) fn open(wal: Wal, recovered: &Recovered) -> io::Result<Self> {
+    pub(super) fn open(wal: Wal, recovered: &Recovered, levels: LevelStore) -> io::Result<Self> {
         let position = |bytes: &Option<bytes::Bytes>| {
             bytes.clone().map(|mut bytes| codec::get_position(&mut bytes)).transpose()
         };
@@ -105,6 +108,7 @@ impl LogStore {
             hint: CommittedHint::new(wal.clone()),
             flushed: Flushed::default(),
             wal,
+            levels,
             promise: Promise::new(vote),
             committed: position(&recovered.committed)?,
             purged,
@@ -233,8 +237,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let entries = entries.into_iter().map(|entry| record(&entry));
-        let records: Vec<_> = self.hint.take().into_iter().chain(entries).collect();
+        let entries = entries.into_iter();
+        let mut records = Vec::with_capacity(entries.size_hint().0 + 1);
+        records.extend(self.hint.take());
+        for entry in entries {
+            if let Some(level) = codec::raised_level(&entry.payload)? {
+                let levels = self.levels.clone();
+                spawn_blocking(move || levels.raise(level)).await??;
+            }
+            records.push(record(&entry));
+        }
         let last = match records.last() {
             Some(Record::Entry(last)) => last.index,
             _ => 0,

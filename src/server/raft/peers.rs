@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_core::feature::MemberLevels;
 use kvorum_core::membership::Member;
 use kvorum_core::membership::rules::HEALTH_INTERVAL;
 use kvorum_core::types::MemberId;
@@ -70,9 +71,10 @@ pub(super) struct Peer {
 #[derive(Default)]
 struct Health {
     active_since: Option<Instant>,
+    levels: Option<MemberLevels>,
     probes: Probes,
-    /// The log says already that it cannot be reached.
-    told: bool,
+    /// The kind of connection error that was last logged as a warning.
+    logged_error: Option<std::io::ErrorKind>,
     /// When the log last said that the clocks differ.
     told_clock: Option<Instant>,
 }
@@ -118,21 +120,27 @@ impl Peer {
         self.met_at.lock().as_ref().filter(|(met, _)| met == url).map(|(_, at)| *at)
     }
 
-    pub(super) fn connected(&self) {
-        *self.health.lock() = Health { active_since: Some(Instant::now()), ..Health::default() };
+    /// Returns the feature levels from the control link's handshake, or `None` while that link is down.
+    pub(super) fn levels(&self) -> Option<MemberLevels> {
+        self.health.lock().levels
+    }
+
+    pub(super) fn connected(&self, levels: MemberLevels) {
+        *self.health.lock() =
+            Health { active_since: Some(Instant::now()), levels: Some(levels), ..Health::default() };
         tracing::info!(peer = %self.id, "connected to peer");
     }
 
     pub(super) fn disconnected(&self, reason: &std::io::Error) {
-        *self.health.lock() = Health { told: true, ..Health::default() };
+        *self.health.lock() = Health::default();
         self.metrics.disconnected.inc();
         tracing::warn!(peer = %self.id, %reason, "lost connection to peer");
     }
 
-    /// An attempt to connect failed: worth a line once, until the peer is connected again.
+    /// Records a failed dial. Warns only if the kind of error has changed.
     pub(super) fn unreachable(&self, error: &std::io::Error) {
         self.metrics.sent_failures.inc();
-        if std::mem::replace(&mut self.health.lock().told, true) {
+        if self.health.lock().logged_error.replace(error.kind()) == Some(error.kind()) {
             tracing::debug!(peer = %self.id, %error, "peer still cannot be reached");
         } else {
             tracing::warn!(peer = %self.id, %error, "peer cannot be reached");

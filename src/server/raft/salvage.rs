@@ -93,10 +93,10 @@ pub(super) fn mend(
 
 /// Said of a damaged disk that nothing can begin from.
 pub(super) const NOTHING_LEFT: &str =
-    "what can be read of the log goes on neither from a whole checkpoint nor from the first entry";
+    "the readable part of the WAL starts neither at an intact checkpoint nor at the first entry";
 
 /// Said of a log that [`has_gap`].
-pub(super) const NO_CHECKPOINT: &str = "no checkpoint holds what comes before the log";
+pub(super) const NO_CHECKPOINT: &str = "the checkpoint that precedes the WAL is missing";
 
 /// Whether entries are missing between the checkpoint and the log, which a log alone cannot tell.
 pub(super) fn has_gap(log: &Recovered, checkpoint: Option<LogId>) -> bool {

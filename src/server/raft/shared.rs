@@ -25,6 +25,7 @@ use super::error::{Error, Fault};
 use super::failover::Campaigns;
 use super::flushed::Flushed;
 use super::leadership::{Led, Promise};
+use super::level_store::LevelStore;
 use super::log_store::CommittedHint;
 use super::peers::Peers;
 use super::proposals::Proposals;
@@ -43,6 +44,7 @@ pub(super) struct Shared {
     pub epoch: Epoch,
     /// The members of other epochs that were refused.
     pub strangers: parking_lot::Mutex<HashSet<(MemberId, Epoch)>>,
+    pub levels: LevelStore,
     pub timing: Timing,
     /// Shown to the peers, and compared with theirs.
     pub wall_clock: WallClock,

@@ -23,13 +23,16 @@ use super::applied::Applied;
 use super::courier::Courier;
 use super::error::StartError;
 use super::handle::Handle;
+use super::level_store::{FeatureLevels, LevelStore};
 use super::log_store::LogStore;
 use super::proposals::Proposals;
 use super::shared::{OnApplied, Shared};
 use super::state_machine::StateMachine;
 use super::transport::{Names, Network};
-use super::types::Raft;
-use super::{admit, codec, courier, failover, heartbeat, read_index, salvage, status, submit};
+use super::types::{Raft, client_index};
+use super::{
+    admit, codec, courier, failover, feature_level, format, heartbeat, read_index, salvage, status, submit,
+};
 
 /// How often a leader shows itself, and how long its silence is borne (`--heartbeat-interval`,
 /// `--election-timeout`).
@@ -85,6 +88,7 @@ pub struct Start {
     pub max_request_bytes: usize,
     /// Only whoever manages the membership may change it (`--kvorum-managed-membership`).
     pub managed_membership: bool,
+    pub feature_levels: FeatureLevels,
     pub on_applied: OnApplied,
     pub names: Names,
     pub metrics: Metrics,
@@ -105,7 +109,7 @@ pub fn start(start: Start) -> Result<Handle, StartError> {
         Err(error) => drop(tell.send(Err(StartError::Thread(error)))),
     };
     thread::Builder::new().name("raft".into()).spawn(body).map_err(StartError::Thread)?;
-    told.recv().unwrap_or_else(|_| Err(StartError::Raft("its thread ended".into())))
+    told.recv().unwrap_or_else(|_| Err(StartError::Raft("the Raft thread exited".into())))
 }
 
 /// The thread that starts the member, and calls it.
@@ -130,8 +134,9 @@ async fn run(start: Start, config: Config, callers: &Callers, tell: &Tell) {
 }
 
 async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Shared>, StartError> {
-    let log = LogStore::open(start.wal.clone(), &start.recovered).map_err(StartError::Log)?;
-    let shared = share(&start, &callers.courier, &log);
+    let levels = LevelStore::new(start.feature_levels.clone());
+    let log = LogStore::open(start.wal.clone(), &start.recovered, levels.clone()).map_err(StartError::Log)?;
+    let shared = share(&start, &callers.courier, &log, levels);
     let state_machine = StateMachine::open(
         start.applier,
         start.checkpoints,
@@ -143,6 +148,8 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     if salvage::has_gap(&start.recovered, state_machine.last()) {
         return Err(StartError::Checkpoint(codec::bad(salvage::NO_CHECKPOINT.to_owned())));
     }
+    format::check_entries(client_index(state_machine.last()), |range, bytes| start.wal.read(range, bytes))
+        .map_err(StartError::Log)?;
     let network = Network(Arc::clone(&shared));
     let raft = Raft::new(start.me, Arc::new(config), network, log, state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
@@ -155,16 +162,18 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     courier::ring_for_readers(&shared, callers.runtime.as_ref());
     shared.spawn(failover::run(Arc::clone(&shared)));
     shared.spawn(admit::run(Arc::clone(&shared)));
+    shared.spawn(feature_level::run(Arc::clone(&shared)));
     shared.spawn(make_checkpoints(Arc::clone(&shared)));
     Ok(shared)
 }
 
-fn share(start: &Start, courier: &Courier, log: &LogStore) -> Arc<Shared> {
+fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -> Arc<Shared> {
     Arc::new(Shared {
         me: start.me,
         cluster: start.cluster,
         epoch: start.epoch.clone(),
         strangers: Default::default(),
+        levels,
         timing: start.timing,
         wall_clock: start.wall_clock.clone(),
         max_request_bytes: start.max_request_bytes.min(codec::ENVELOPE_BYTES_MAX),
@@ -232,7 +241,7 @@ async fn close(shared: &Shared) {
         let _ = raft.shutdown().await;
     }
     if let Err(error) = shared.committed_hint.settle().await {
-        tracing::warn!(%error, "how far the log is committed could not be written down");
+        tracing::warn!(%error, "failed to save the commit index");
     }
     shared.peers.close();
     shared.proposals.stop();

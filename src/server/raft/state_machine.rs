@@ -14,6 +14,7 @@ use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Applier, Envelope, Outcome, Rejection};
 use kvorum_storage::Checkpoints;
+use kvorum_storage::checkpoint::CheckpointFile;
 use kvorum_telemetry::metrics::Timings;
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -24,6 +25,7 @@ use super::admit;
 use super::checkpoint::{self, Builder, Latest, SnapshotData, Writing};
 use super::codec;
 use super::error::Error;
+use super::format::restore_error;
 use super::proposals::{Answer, Proposed};
 use super::shared::{OnApplied, Shared};
 use super::types::{
@@ -110,7 +112,7 @@ impl StateMachine {
         let file = checkpoints.latest()?;
         let meta = file.as_ref().map(checkpoint::meta).transpose()?;
         if let Some(file) = &file {
-            applier.restore(&mut checkpoints.read(file)?).map_err(io::Error::other)?;
+            applier.restore(&mut checkpoints.read(file)?).map_err(restore_error)?;
             on_applied(applier.state().store().revision(), &[]);
         }
         let SnapshotMeta { last_log_id, last_membership } = meta.unwrap_or_default();
@@ -136,15 +138,15 @@ impl StateMachine {
     }
 
     fn worker(&mut self) -> io::Result<&mut Worker> {
-        self.worker.as_mut().ok_or_else(never_came_back)
+        self.worker.as_mut().ok_or_else(worker_lost)
     }
 
     /// Does long work on another thread. The Raft thread goes on meanwhile, but for what is to be applied next.
-    async fn elsewhere<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut Worker) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let mut worker = self.worker.take().ok_or_else(never_came_back)?;
+        let mut worker = self.worker.take().ok_or_else(worker_lost)?;
         let done = spawn_blocking(move || {
             let result = work(&mut worker);
             (worker, result)
@@ -174,13 +176,13 @@ impl StateMachine {
     }
 
     async fn apply_proposal(&mut self, term: u64, index: u64, proposal: &Proposal) -> io::Result<()> {
-        let envelope = Envelope::decode(codec::envelope(proposal)).map_err(io::Error::other)?;
+        let envelope = codec::decode_envelope(proposal)?;
         self.since_checkpoint.bytes += proposal.0.len();
         let (id, term, index) = (envelope.id, Term(term), LogIndex(index + 1));
         let outcome = if self.worker()?.applier.is_long(&envelope.command) {
             // Whoever was served before it has its answer first.
             self.end_batch();
-            self.elsewhere(move |worker| worker.apply(index, term, envelope)).await?
+            self.run_blocking(move |worker| worker.apply(index, term, envelope)).await?
         } else {
             self.worker()?.apply(index, term, envelope)
         };
@@ -221,16 +223,18 @@ impl StateMachine {
     /// Restores a snapshot in place.
     async fn restore(&mut self, data: SnapshotData) -> io::Result<()> {
         let checkpoints = self.checkpoints.clone();
-        let restored = self.elsewhere(move |worker| {
-            let file = match data {
-                SnapshotData::File(file) => file,
-                SnapshotData::Received(writer) => writer.finish()?,
-                SnapshotData::Nothing => {
-                    return Err(io::Error::other("a checkpoint of nothing was installed"));
-                }
+        let restored = self.run_blocking(move |worker| {
+            let mut restore = |file: &CheckpointFile| {
+                checkpoint::meta(file)?;
+                worker.applier.restore(&mut checkpoints.read(file)?).map_err(restore_error)?;
+                worker.shared.levels.raise(worker.shared.state.feature_level())
             };
-            worker.applier.restore(&mut checkpoints.read(&file)?).map_err(io::Error::other)?;
-            Ok::<_, io::Error>(file)
+            match data {
+                SnapshotData::File(file) => restore(&file).map(|()| file),
+                // Parsed before it is kept: the member cannot start if its newest checkpoint is unreadable.
+                SnapshotData::Received(writer) => writer.finish_checked(restore),
+                SnapshotData::Nothing => Err(io::Error::other("cannot install an empty snapshot")),
+            }
         });
         let file = restored.await??;
         self.latest.offer(file);
@@ -238,8 +242,8 @@ impl StateMachine {
     }
 }
 
-fn never_came_back() -> io::Error {
-    io::Error::other("work on the replicated state did not come to its end")
+fn worker_lost() -> io::Error {
+    io::Error::other("the apply task did not finish")
 }
 
 /// The member list that a membership of openraft stands for.

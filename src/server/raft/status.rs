@@ -114,7 +114,7 @@ pub(super) async fn follow(shared: Arc<Shared>) {
                     // openraft has ended; its last word says why, unless it broke off in the middle of something.
                     look(&shared, &metrics.borrow_watched(), &mut membership);
                     if !shared.stop.is_cancelled() {
-                        shared.fail("the consensus task has broken off".to_owned());
+                        shared.fail("the Raft task exited unexpectedly".to_owned());
                     }
                     return;
                 }

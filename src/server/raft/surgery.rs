@@ -70,7 +70,8 @@ fn begin_anew_on(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &A
 fn records(log: &Look, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<Vec<Record>> {
     // Inside, the first entry is 0: what clients count as the last index is where the new entries begin.
     let begin = anew.last.index.0;
-    let last = begin.checked_sub(1).ok_or_else(|| bad("the log holds nothing to begin anew with".into()))?;
+    let last =
+        begin.checked_sub(1).ok_or_else(|| bad("cannot force a new cluster from an empty log".into()))?;
     let members = last_membership(log, begin)?.unwrap_or(checkpoint.last_membership);
     let Some(me) = members.membership().get_node(&anew.me).cloned() else {
         return Err(bad(format!("member {} does not belong to the last membership of its log", anew.me)));

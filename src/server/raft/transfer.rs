@@ -58,7 +58,7 @@ pub(super) async fn to_best(shared: &Arc<Shared>, deadline: Instant) -> Result<(
         let patience = deadline.min(Instant::now() + shared.timing.election);
         tokio::select! {
             handed = hand_over(shared, target, began_at, patience) => outcome = handed,
-            () = gone(shared, target) => tracing::warn!(to = %target, "lost the member that was to lead"),
+            () = gone(shared, target) => tracing::warn!(to = %target, "lost the connection to the transferee"),
         }
         let leads = shared.status();
         if leads.term > began_at && leads.leader.is_some() {
@@ -108,7 +108,7 @@ async fn hand_over(
     began_at: Term,
     deadline: Instant,
 ) -> Result<(), Error> {
-    tracing::info!(to = %target, "handing leadership over");
+    tracing::info!(to = %target, "transferring leadership");
     shared.raft()?.trigger().transfer_leader(target).await.map_err(|_| Error::Stopped)?;
     let mut status = shared.status.subscribe();
     // With another leader than the target the transfer is over too, though not as it was meant.

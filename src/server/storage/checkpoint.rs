@@ -17,6 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::fs::{Disk, File, Fs, Space};
+use super::version::{UnsupportedVersion, newer_version};
 
 const MAGIC: &[u8; 8] = b"KVCKPT\0\x01";
 const SUFFIX: &str = ".checkpoint";
@@ -70,8 +71,9 @@ impl Checkpoints {
         Ok(Self { folder: folder.to_owned(), fs, keep })
     }
 
-    /// The folder as it is, also what a crash has left half written.
-    fn beside(folder: &Path) -> Self {
+    /// Opens the directory without creating it or removing temporary files.
+    #[doc(hidden)]
+    pub fn read_only(folder: &Path) -> Self {
         Self { folder: folder.to_owned(), fs: Arc::new(Disk::default()), keep: 0 }
     }
 
@@ -80,7 +82,7 @@ impl Checkpoints {
     /// # Errors
     /// As [`Checkpoints::latest`].
     pub fn look_at(folder: &Path) -> io::Result<Option<CheckpointFile>> {
-        Self::beside(folder).latest()
+        Self::read_only(folder).latest()
     }
 
     /// The newest checkpoint in `folder` that is whole, whatever became of later ones; nothing in the folder changes.
@@ -88,7 +90,7 @@ impl Checkpoints {
     /// # Errors
     /// What keeps the files from being read.
     pub fn newest_whole_at(folder: &Path) -> io::Result<Option<CheckpointFile>> {
-        let home = Self::beside(folder);
+        let home = Self::read_only(folder);
         for position in home.positions()?.into_iter().rev() {
             match home.inspect(&home.path(position), position) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
@@ -103,7 +105,7 @@ impl Checkpoints {
     /// # Errors
     /// When the folder cannot be read or written.
     pub fn drop_newer_at(folder: &Path, kept: Option<Position>) -> io::Result<()> {
-        let home = Self::beside(folder);
+        let home = Self::read_only(folder);
         let age = |position: &Position| (position.index, position.term);
         let positions = home.positions()?.into_iter();
         let newer = positions.filter(|position| kept.as_ref().is_none_or(|kept| age(position) > age(kept)));
@@ -188,7 +190,7 @@ impl Checkpoints {
     /// Reads all of it; damage is `InvalidData`.
     fn inspect(&self, path: &Path, position: Position) -> io::Result<CheckpointFile> {
         self.check(path, position).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => broken(path, "it ends too early"),
+            io::ErrorKind::UnexpectedEof => broken(path, "the file is truncated"),
             _ => error,
         })
     }
@@ -199,8 +201,14 @@ impl Checkpoints {
         let mut head = [0; 12];
         all.read_exact(&mut head)?;
         let length = u32::from_le_bytes([head[8], head[9], head[10], head[11]]);
+        if let Some(version) = newer_version(&head, MAGIC) {
+            // A flipped version bit fails the checksum here.
+            io::copy(&mut all, &mut io::sink())?;
+            let what = format!("checkpoint {} has format version {version}", path.display());
+            return Err(UnsupportedVersion(what).into());
+        }
         if &head[..8] != MAGIC || length > META_BYTES_MAX {
-            return Err(broken(path, "it does not begin like a checkpoint"));
+            return Err(broken(path, "the header is invalid"));
         }
         let mut meta = vec![0; length as usize];
         all.read_exact(&mut meta)?;
@@ -288,7 +296,15 @@ impl Write for CheckpointWriter {
 
 impl CheckpointWriter {
     /// Makes it durable under its final name and drops the oldest ones beyond `keep`.
-    pub fn finish(mut self) -> io::Result<CheckpointFile> {
+    pub fn finish(self) -> io::Result<CheckpointFile> {
+        self.finish_checked(|_| Ok(()))
+    }
+
+    /// Like [`Self::finish`], but first passes the temporary file to `check`, and discards the file if that fails.
+    pub fn finish_checked(
+        mut self,
+        check: impl FnOnce(&CheckpointFile) -> io::Result<()>,
+    ) -> io::Result<CheckpointFile> {
         if self.sum_at_end {
             let sum = self.sum.to_le_bytes();
             self.write_all(&sum)?;
@@ -296,6 +312,7 @@ impl CheckpointWriter {
         self.spill()?;
         self.file.sync_data()?;
         let checked = self.home.inspect(&self.temporary, self.position)?;
+        check(&checked)?;
         let path = self.home.path(self.position);
         self.home.fs.rename(&self.temporary, &path)?;
         self.home.fs.sync_folder(&self.home.folder)?;
@@ -347,7 +364,7 @@ impl Summed {
     fn open(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
         let file = fs.open(path)?;
         let size = file.size_bytes()?;
-        let left = size.checked_sub(4).ok_or_else(|| broken(path, "it is shorter than a sum"))?;
+        let left = size.checked_sub(4).ok_or_else(|| broken(path, "the file is truncated"))?;
         let whole = io::BufReader::with_capacity(BUFFER_BYTES, Whole { file, offset: 0 });
         Ok(Self { path: path.to_owned(), whole, left, sum: 0 })
     }
@@ -363,7 +380,7 @@ impl Summed {
         if u32::from_le_bytes(stored) == self.sum {
             Ok(())
         } else {
-            Err(broken(&self.path, "its sum is wrong"))
+            Err(broken(&self.path, "checksum mismatch"))
         }
     }
 }
@@ -376,7 +393,7 @@ impl Read for Summed {
         let wanted = buffer.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
         let count = self.whole.read(&mut buffer[..wanted])?;
         if count == 0 {
-            return Err(broken(&self.path, "it ends too early"));
+            return Err(broken(&self.path, "the file is truncated"));
         }
         self.sum = crc32c::crc32c_append(self.sum, &buffer[..count]);
         self.left -= count as u64;
@@ -475,7 +492,7 @@ mod tests {
         bytes[middle] ^= 1;
         std::fs::write(&file.path, bytes).unwrap();
         let error = checkpoints.latest().unwrap_err();
-        assert!(error.to_string().contains("its sum is wrong"), "{error}");
+        assert!(error.to_string().contains("checksum mismatch"), "{error}");
     }
 
     #[test]

@@ -16,13 +16,11 @@ pub struct DataDir {
 
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error(
-        "data-dir {folder}: another process holds it; stop that one first or give this member a folder of its own"
-    )]
+    #[error("data-dir {folder}: locked by another process; stop that process or use another --data-dir")]
     Held { folder: PathBuf },
     #[error(
-        "data-dir {folder}: it holds files of etcd ({found}); kvorum does not read them yet. Give it an empty folder, \
-         and have etcdctl make-mirror copy the keys (docs/compatibility.md)"
+        "data-dir {folder}: contains etcd data ({found}), which Kvorum cannot read. Use an empty directory \
+         and copy the keys with etcdctl make-mirror (docs/compatibility.md)"
     )]
     Foreign { folder: PathBuf, found: String },
     #[error("data-dir {folder}: {source}")]

@@ -13,8 +13,9 @@ use super::fs::{Disk, Fs};
 pub fn write_json_durably<T: Serialize>(path: &Path, document: &T) -> io::Result<()> {
     let mut text = serde_json::to_vec_pretty(document).map_err(io::Error::other)?;
     text.push(b'\n');
-    let folder =
-        path.parent().ok_or_else(|| io::Error::other(format!("{} has no folder", path.display())))?;
+    let folder = path
+        .parent()
+        .ok_or_else(|| io::Error::other(format!("{} has no parent directory", path.display())))?;
     let mut beside = OsString::from(path);
     beside.push(".tmp");
     let beside = Path::new(&beside);

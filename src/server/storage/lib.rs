@@ -20,9 +20,11 @@ pub mod fs;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
 pub mod fs_forgetful;
+mod version;
 pub mod wal;
 
 pub use checkpoint::Checkpoints;
 pub use copy::Original;
 pub use data_dir::{DataDir, OpenError};
 pub use document::{read_json, write_json_durably};
+pub use version::UnsupportedVersion;

@@ -80,6 +80,7 @@ impl Facts for Running {
         if let Some(version) = self.state.cluster_version() {
             metrics.set_cluster_version(&version);
         }
+        metrics.own.feature_level.set(self.state.feature_level().0.into());
         self.refresh_peers(metrics, status.me);
         let store = self.state.store();
         let mvcc = &metrics.mvcc;

@@ -20,6 +20,7 @@ pub(super) async fn attributes(
     client_urls: &[String],
 ) {
     let known = |member: &Member| member.name == name && member.client_urls == client_urls;
+    let is_first_start = state.members().get(me).is_none_or(|member| member.client_urls.is_empty());
     while !state.members().get(me).is_some_and(known) {
         let command =
             Command::Publish { member: me, name: name.to_owned(), client_urls: client_urls.to_vec() };
@@ -27,6 +28,10 @@ pub(super) async fn attributes(
             tracing::debug!(%error, "failed to publish local member to cluster");
             tokio::time::sleep(RETRY_AFTER).await;
         }
+    }
+    if is_first_start {
+        // The first client of a new cluster can then use every feature.
+        raft.wait_for_feature_level().await;
     }
     tracing::info!(local_member_id = %me, name, "published local member to cluster through raft");
 }

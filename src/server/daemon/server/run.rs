@@ -63,18 +63,23 @@ pub enum Error {
     /// etcd's text.
     #[error("{0}")]
     Inconsistent(String),
-    #[error("founding: {0}")]
+    #[error("cannot bootstrap the cluster: {0}")]
     Founding(raft::Error),
     #[error(transparent)]
     Fault(#[from] raft::Fault),
 }
 
 impl Error {
-    /// Whether the disk holds what cannot be right, as opposed to one that cannot be read at all.
-    fn is_damage(&self) -> bool {
+    /// Returns whether the data is corrupt or too new. Unlike an I/O error, a restart cannot fix that.
+    fn is_unreadable_data(&self) -> bool {
         match self {
-            Error::Log(error) => matches!(error, wal::Error::Corrupt { .. }),
-            Error::Raft(raft::StartError::Checkpoint(error)) => error.kind() == io::ErrorKind::InvalidData,
+            Error::Log(error) => {
+                matches!(error, wal::Error::Corrupt { .. } | wal::Error::UnsupportedVersion(_))
+            }
+            Error::Raft(raft::StartError::Checkpoint(error) | raft::StartError::Log(error)) => {
+                error.kind() == io::ErrorKind::InvalidData
+                    || storage::UnsupportedVersion::find(error).is_some()
+            }
             _ => false,
         }
     }
@@ -120,9 +125,9 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
             return Ok(Ended::Stopped);
         }
     };
-    let member = match Member::start(&config, &data, &identity, &metrics).await {
-        // A crash loop would tell nobody anything.
-        Err(error) if error.is_damage() => {
+    let member = match Member::start(&config, &data, &identity, founding.feature_levels(), &metrics).await {
+        // Stay up and report the cause instead of crash looping.
+        Err(error) if error.is_unreadable_data() => {
             let reason = error.to_string();
             tokio::select! {
                 () = founding.stay_out(&reason) => {}
@@ -187,6 +192,7 @@ impl Member {
         config: &Config,
         data: &DataDir,
         identity: &Identity,
+        feature_levels: raft::FeatureLevels,
         metrics: &Metrics,
     ) -> Result<Self, Error> {
         let (fsync, written) = (metrics.clone(), metrics.clone());
@@ -223,6 +229,7 @@ impl Member {
             pre_vote: config.pre_vote,
             max_request_bytes: config.max_request_bytes,
             managed_membership: config.managed_membership,
+            feature_levels,
             on_applied: Box::new(move |revision, events| {
                 count_events(&written, events);
                 watchers.notify(revision, events);
@@ -260,6 +267,7 @@ impl Member {
             links: raft.peers().iter().map(link).collect(),
             managed_membership,
             unsafe_no_fsync,
+            feature_level: state.feature_level(),
             compared: checker.compared(),
         };
         let state = self.state.clone();

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 mod far;
 mod fault;
+mod feature_level;
 
 use super::*;
 use kvorum_core::clock::WallClock;
@@ -47,6 +48,7 @@ struct TestMember {
     nameless: Arc<AtomicBool>,
     accepted: Arc<Mutex<Vec<std::net::TcpStream>>>,
     wall_clock: WallClock,
+    feature_levels: FeatureLevels,
     running: Option<Running>,
 }
 
@@ -74,6 +76,7 @@ impl TestMember {
             nameless: Arc::default(),
             accepted: Arc::default(),
             wall_clock: WallClock::system(),
+            feature_levels: FeatureLevels::default(),
             running: None,
         }
     }
@@ -109,6 +112,7 @@ impl TestMember {
             pre_vote: true,
             max_request_bytes: 1 << 20,
             managed_membership: false,
+            feature_levels: self.feature_levels.clone(),
             on_applied: Box::new(|_, _| {}),
             metrics: Metrics::new(false),
             names: Names::by(move |_| {

@@ -240,15 +240,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
                     shared.flushed.there(last.index);
                     if lag.is_hopeless(shared, last.index) {
                         return Err(io::Error::other(
-                            "it is slower than clients write: it gets a checkpoint",
+                            "follower cannot keep up with writes; sending a snapshot",
                         ));
                     }
                 }
                 Ok(Some(result))
             }
-            other => {
-                Err(crate::codec::bad(format!("{other:?} came where the answer to an append was expected")))
-            }
+            other => Err(crate::codec::bad(format!("expected an append response, received {other:?}"))),
         }
     }
 }

@@ -80,6 +80,7 @@ impl Control {
         self.requests.send((request, waiter)).map_err(|_| closed())?;
         match reply.await.map_err(|_| closed())? {
             Reply::Stopped => Err(closed()),
+            Reply::Unsupported => Err(io::ErrorKind::Unsupported.into()),
             reply => Ok(reply),
         }
     }
@@ -91,7 +92,7 @@ impl Control {
 }
 
 fn closed() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, "the link to the peer broke")
+    io::Error::new(io::ErrorKind::ConnectionAborted, "the connection to the peer was closed")
 }
 
 impl ControlQueue {
@@ -105,7 +106,7 @@ impl ControlQueue {
         loop {
             match dial(shared, peer, Link::Control).await {
                 Ok(connection) => {
-                    peer.connected();
+                    peer.connected(connection.peer_levels);
                     self.up.send_replace(true);
                     let error = self.converse(connection, shared, peer).await;
                     self.up.send_replace(false);
@@ -125,7 +126,7 @@ impl ControlQueue {
 
     /// Carries requests and answers until the link breaks; returns why it did.
     async fn converse(&mut self, connection: Connection, shared: &Shared, peer: &Peer) -> io::Error {
-        let Connection { mut reader, mut writer } = connection;
+        let Connection { mut reader, mut writer, .. } = connection;
         let mut exchange = Exchange::new();
         let mut batch = Vec::with_capacity(BATCH);
         let mut ping = interval(shared.timing.ping_interval());
@@ -181,7 +182,7 @@ impl Exchange {
 
     fn ping(&mut self, now: Instant, patience: Duration) -> io::Result<()> {
         if now.duration_since(self.heard) > patience {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is silent"));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond to pings"));
         }
         self.next_id += 1;
         Request::Ping.put(self.next_id, &mut self.out);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use kvorum_core::dial;
+use kvorum_core::feature::MemberLevels;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
@@ -22,6 +23,7 @@ use crate::shared::Shared;
 pub(super) struct Connection {
     pub reader: FrameReader<OwnedReadHalf>,
     pub writer: FrameWriter,
+    pub peer_levels: MemberLevels,
 }
 
 /// Dials `peer`, wherever the replicated state says it is now.
@@ -73,19 +75,24 @@ async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: TcpStream)
     let mut reader = FrameReader::new(reader).counted_by(peer.metrics.received_bytes.clone());
     let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
     let mut greeting = BytesMut::from(PREFACE);
-    let epoch = shared.epoch.clone();
-    Hello { cluster: shared.cluster.0, from: shared.me, to: peer.id, link, epoch }.put(&mut greeting);
+    let (epoch, levels) = (shared.epoch.clone(), shared.levels.get());
+    Hello { cluster: shared.cluster.0, from: shared.me, to: peer.id, link, epoch, levels }.put(&mut greeting);
     writer.send(&mut greeting).await?;
     let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
-    match Welcome::get(reader.next().await?)? {
-        Welcome::Come => Ok(Connection { reader, writer }),
-        Welcome::OtherCluster => refused("the member there belongs to another cluster"),
-        Welcome::NotMe => refused("another member is there"),
+    let (welcome, peer_levels) = Welcome::get(reader.next().await?)?;
+    match welcome {
+        // Kvorum 0.1 accepts every level, so the dialer checks too.
+        Welcome::Accepted if levels.is_compatible_with(peer_levels) => {
+            Ok(Connection { reader, writer, peer_levels })
+        }
+        Welcome::Accepted | Welcome::Incompatible => Err(incompatible(levels, peer_levels)),
+        Welcome::OtherCluster => refused("cluster ID mismatch"),
+        Welcome::NotMe => refused("member ID mismatch"),
         Welcome::OtherEpoch => {
             shared.met_other_epoch();
             let own = &shared.epoch;
             refused(&format!(
-                "the member there does not belong to epoch {own}, as this one does: the cluster was recovered without one of the two"
+                "the peer is not in epoch {own}: a quorum-loss recovery excluded the peer or this member"
             ))
         }
         Welcome::Removed => {
@@ -93,6 +100,17 @@ async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: TcpStream)
             refused("this member has been removed from the cluster")
         }
     }
+}
+
+fn incompatible(own: MemberLevels, peer: MemberLevels) -> io::Error {
+    let (older, supported, needed) = match own.stored > peer.supported {
+        true => ("the peer", peer.supported, own.stored),
+        false => ("this member", own.supported, peer.stored),
+    };
+    let text = format!(
+        "the cluster needs feature level {needed}, but {older} supports only level {supported}; upgrade {older}"
+    );
+    io::Error::new(io::ErrorKind::Unsupported, text)
 }
 
 /// A dead link must be noticed in about an election timeout, and small messages must not wait.

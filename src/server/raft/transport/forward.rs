@@ -77,7 +77,7 @@ impl ForwardQueue {
 
     /// Carries batches until the link breaks; returns why it did.
     async fn converse(&mut self, connection: Connection, first: Batch, shared: &Shared) -> io::Error {
-        let Connection { mut reader, mut writer } = connection;
+        let Connection { mut reader, mut writer, .. } = connection;
         let mut out = BytesMut::new();
         let mut batch = Some(first);
         loop {

@@ -95,9 +95,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         };
         if !(HEAD..=LENGTH_MAX).contains(&length) {
-            return Err(bad(format!(
-                "a frame of {length} bytes is announced; {HEAD} to {LENGTH_MAX} are possible"
-            )));
+            return Err(bad(format!("invalid frame length {length}: must be {HEAD} to {LENGTH_MAX} bytes")));
         }
         if self.buffer.len() < 4 + length {
             return Ok(None);

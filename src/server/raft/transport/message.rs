@@ -6,6 +6,7 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::MemberId;
 use openraft::raft::{
@@ -40,18 +41,21 @@ pub(super) struct Hello {
     pub link: Link,
     /// Which life of the cluster the sender belongs to.
     pub epoch: Epoch,
+    pub levels: MemberLevels,
 }
 
 /// The answer to [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Welcome {
-    Come = 0,
+    Accepted = 0,
     OtherCluster = 1,
     NotMe = 2,
     /// Who says hello was removed from the cluster, for ever.
     Removed = 3,
     /// The cluster was recovered: one of the two belongs to another life of it.
     OtherEpoch = 4,
+    /// One member does not support the feature level of the other's data.
+    Incompatible = 5,
 }
 
 #[derive(Debug)]
@@ -70,6 +74,8 @@ pub(crate) enum Request {
     /// Has your link to this leader broken, too?
     Lost(Leadership),
     Ping,
+    /// A request of this kind, from a later release.
+    Unknown(u8),
 }
 
 #[derive(Debug)]
@@ -93,6 +99,9 @@ pub(crate) enum Reply {
     Snapshot(Vote),
     /// The one asked is stopping.
     Stopped,
+    /// The peer does not know the request. Kvorum 0.1 closes the connection instead, so a new request must
+    /// wait for its feature level.
+    Unsupported,
 }
 
 mod kind {
@@ -109,6 +118,7 @@ mod kind {
     pub(super) const STOPPED: u8 = 18;
     pub(super) const LOST: u8 = 19;
     pub(super) const FOLLOWS: u8 = 22;
+    pub(super) const UNSUPPORTED: u8 = 23;
     pub(super) const PROPOSE: u8 = 20;
     pub(super) const REFUSED: u8 = 21;
     pub(super) const SNAPSHOT_HEAD: u8 = 30;
@@ -117,7 +127,7 @@ mod kind {
 }
 
 fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
-    Err(bad(format!("a message of kind {} came where {wanted} was expected", frame.kind)))
+    Err(bad(format!("expected {wanted}, received a message of kind {}", frame.kind)))
 }
 
 impl Hello {
@@ -128,6 +138,7 @@ impl Hello {
             body.put_u64_le(self.to.0);
             body.put_u8(self.link as u8);
             codec::put_bytes(body, self.epoch.to_string().as_bytes());
+            put_levels(body, self.levels);
         });
     }
 
@@ -145,7 +156,7 @@ impl Hello {
             other => return Err(bad(format!("link {other} is unknown; links 1 to 4 are known"))),
         };
         let epoch = get_epoch(body)?;
-        Ok(Self { cluster, from, to, link, epoch })
+        Ok(Self { cluster, from, to, link, epoch, levels: get_levels(body)? })
     }
 }
 
@@ -158,23 +169,43 @@ fn get_epoch(body: &mut Bytes) -> io::Result<Epoch> {
     String::from_utf8_lossy(&text).parse().map_err(io::Error::other)
 }
 
+fn put_levels(body: &mut BytesMut, levels: MemberLevels) {
+    for level in [levels.stored, levels.allowed, levels.supported] {
+        body.put_u32_le(level.0);
+    }
+}
+
+/// Kvorum 0.1 sends no levels, and ignores ours as trailing bytes.
+fn get_levels(body: &mut Bytes) -> io::Result<MemberLevels> {
+    if body.is_empty() {
+        return Ok(MemberLevels::default());
+    }
+    let mut level = || get_u32(body).map(FeatureLevel);
+    Ok(MemberLevels { stored: level()?, allowed: level()?, supported: level()? })
+}
+
 impl Welcome {
-    pub(super) fn put(self, to: &mut BytesMut) {
-        put_frame(to, kind::WELCOME, 0, |body| body.put_u8(self as u8));
+    pub(super) fn put(self, levels: MemberLevels, to: &mut BytesMut) {
+        put_frame(to, kind::WELCOME, 0, |body| {
+            body.put_u8(self as u8);
+            put_levels(body, levels);
+        });
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(super) fn get(mut frame: Frame) -> io::Result<(Self, MemberLevels)> {
         if frame.kind != kind::WELCOME {
-            return unexpected(&frame, "a welcome");
+            return unexpected(&frame, "a handshake response");
         }
-        match get_u8(&mut frame.body)? {
-            0 => Ok(Self::Come),
-            1 => Ok(Self::OtherCluster),
-            2 => Ok(Self::NotMe),
-            3 => Ok(Self::Removed),
-            4 => Ok(Self::OtherEpoch),
-            other => Err(bad(format!("welcome {other} is unknown; 0 to 4 are known"))),
-        }
+        let welcome = match get_u8(&mut frame.body)? {
+            0 => Self::Accepted,
+            1 => Self::OtherCluster,
+            2 => Self::NotMe,
+            3 => Self::Removed,
+            4 => Self::OtherEpoch,
+            5 => Self::Incompatible,
+            other => return Err(bad(format!("unknown handshake response {other}"))),
+        };
+        Ok((welcome, get_levels(&mut frame.body)?))
     }
 }
 
@@ -199,6 +230,7 @@ impl Request {
                 body.put_u64_le(lost.term);
             }),
             Self::Ping => put_frame(to, kind::PING, id, |_| {}),
+            Self::Unknown(kind) => put_frame(to, *kind, id, |_| {}),
         }
     }
 
@@ -217,7 +249,7 @@ impl Request {
             kind::CHANGE => Self::Change(frame.body),
             kind::LOST => Self::Lost(Leadership { leader: MemberId(get_u64(body)?), term: get_u64(body)? }),
             kind::PING => Self::Ping,
-            _ => return unexpected(&frame, "a request"),
+            other => Self::Unknown(other),
         })
     }
 }
@@ -245,6 +277,7 @@ impl Reply {
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
             Self::Snapshot(vote) => put_frame(to, kind::SNAPSHOT, id, |body| codec::put_vote(body, vote)),
             Self::Stopped => put_frame(to, kind::STOPPED, id, |_| {}),
+            Self::Unsupported => put_frame(to, kind::UNSUPPORTED, id, |_| {}),
         }
     }
 
@@ -267,7 +300,8 @@ impl Reply {
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),
             kind::STOPPED => Self::Stopped,
-            _ => return unexpected(&frame, "an answer"),
+            kind::UNSUPPORTED => Self::Unsupported,
+            _ => return unexpected(&frame, "a response"),
         })
     }
 }

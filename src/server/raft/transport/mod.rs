@@ -7,8 +7,8 @@
 //! entries, and entries never behind a snapshot.
 //!
 //! ```text
-//! dialler: PREFACE, Hello (cluster, who I am, whom I mean, which link, epoch)
-//! other:   Welcome (come | other cluster | not me | you were removed | other epoch)
+//! dialler: PREFACE, Hello (cluster, who I am, whom I mean, which link, epoch, feature levels)
+//! other:   Welcome (accepted | other cluster | not me | removed | other epoch | incompatible), feature levels
 //! then frames: requests from the dialler, answers to it
 //! ```
 

@@ -162,7 +162,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let SnapshotData::File(file) = snapshot.snapshot else {
-            let error = io::Error::other("a snapshot that is being received cannot be sent on");
+            let error = io::Error::other("cannot send a snapshot that is not installed");
             return Err(NetworkError::new(&error).into());
         };
         tokio::select! {
@@ -209,5 +209,5 @@ pub(super) fn network_error(error: &io::Error) -> RPCError<TypeConfig> {
 }
 
 fn wrong(reply: &Reply, to: &str) -> RPCError<TypeConfig> {
-    network_error(&bad(format!("{reply:?} came as the answer to {to}")))
+    network_error(&bad(format!("unexpected response to {to}: {reply:?}")))
 }

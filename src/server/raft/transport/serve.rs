@@ -23,7 +23,7 @@ use super::{PREFACE, snapshot};
 use crate::codec::bad;
 use crate::shared::Shared;
 use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
-use crate::{change, failover, found, leadership, read_index};
+use crate::{change, failover, feature_level, found, leadership, read_index};
 
 /// Control requests that one peer may have under way here.
 const REQUESTS_MAX: usize = 256;
@@ -53,16 +53,16 @@ async fn greet_and_serve(shared: &Arc<Shared>, mut stream: TcpStream) -> io::Res
     let (reader, mut writer) = stream.into_split();
     let mut reader = FrameReader::new(reader);
     let hello = Hello::get(timeout(shared.timing.dial_timeout(), reader.next()).await??)?;
-    let welcome = judge(shared, &hello);
+    let welcome = check_hello(shared, &hello);
     if welcome == Welcome::OtherEpoch {
         shared.met_other_epoch();
-        tell_of_other_epoch(shared, &hello);
+        log_other_epoch(shared, &hello);
     }
     let mut out = BytesMut::new();
-    welcome.put(&mut out);
+    welcome.put(shared.levels.get(), &mut out);
     writer.write_all_buf(&mut out).await?;
-    if welcome != Welcome::Come {
-        return Err(bad(format!("{hello:?} was answered {welcome:?}")));
+    if welcome != Welcome::Accepted {
+        return Err(bad(format!("refused the handshake {hello:?}: {welcome:?}")));
     }
     let peer = shared.peers.get(hello.from);
     if let (Link::Control, Some(peer)) = (hello.link, &peer) {
@@ -94,7 +94,7 @@ async fn until(
     }
 }
 
-fn judge(shared: &Shared, hello: &Hello) -> Welcome {
+fn check_hello(shared: &Shared, hello: &Hello) -> Welcome {
     if hello.cluster != shared.cluster.0 {
         Welcome::OtherCluster
     } else if hello.to != shared.me {
@@ -103,20 +103,22 @@ fn judge(shared: &Shared, hello: &Hello) -> Welcome {
         Welcome::OtherEpoch
     } else if shared.state.members().is_removed(hello.from) {
         Welcome::Removed
+    } else if !shared.levels.get().is_compatible_with(hello.levels) {
+        Welcome::Incompatible
     } else {
-        Welcome::Come
+        Welcome::Accepted
     }
 }
 
 /// Says it once of each, however often it dials.
-fn tell_of_other_epoch(shared: &Shared, hello: &Hello) {
+fn log_other_epoch(shared: &Shared, hello: &Hello) {
     let mut strangers = shared.strangers.lock();
     if strangers.len() < STRANGERS_MAX && strangers.insert((hello.from, hello.epoch.clone())) {
         tracing::warn!(
             peer = %hello.from,
             peer_epoch = %hello.epoch,
             epoch = %shared.epoch,
-            "refused a member of another epoch: the cluster was recovered without one of the two"
+            "refused a member of another epoch: a quorum-loss recovery excluded the peer or this member"
         );
     }
 }
@@ -225,6 +227,7 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
         Request::Change(change) => Reply::Change(change::for_peer(shared, &change).await),
         Request::Lost(lost) => failover::for_peer(shared, lost).await,
         Request::Ping => Reply::Pong(shared.wall_clock.micros()),
+        Request::Unknown(_) => Reply::Unsupported,
     })
 }
 
@@ -238,6 +241,7 @@ async fn serve_forward(
     let raft = raft(shared)?;
     let (refuse, mut refusals) = mpsc::unbounded_channel();
     let mut refused = Vec::new();
+    let mut has_warned = false;
     let mut out = BytesMut::new();
     loop {
         tokio::select! {
@@ -250,7 +254,16 @@ async fn serve_forward(
                         // The connection, and who proposed over it, may have gone.
                         let _ = refuse.send((term, sequence));
                     };
-                    write(raft, term, proposal, refused).await?;
+                    match feature_level::check_forwarded(shared, &proposal) {
+                        Ok(()) => write(raft, term, proposal, refused).await?,
+                        Err(error) => {
+                            // The follower retries until its request times out.
+                            if !std::mem::replace(&mut has_warned, true) {
+                                tracing::warn!(peer = %from, %error, "refused a forwarded proposal");
+                            }
+                            refused();
+                        }
+                    }
                 }
             }
             _ = refusals.recv_many(&mut refused, usize::MAX) => {

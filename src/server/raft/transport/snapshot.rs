@@ -56,7 +56,7 @@ pub(super) async fn send(
             transfer.done();
             Ok(vote)
         }
-        other => Err(bad(format!("{other:?} came where the answer to a snapshot was expected"))),
+        other => Err(bad(format!("expected a snapshot response, received {other:?}"))),
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn receive(
 ) -> io::Result<()> {
     let transfer = metrics.begin();
     let SnapshotPart::Head { vote, meta } = SnapshotPart::get(reader.next().await?)? else {
-        return Err(bad("a snapshot must begin with its head".into()));
+        return Err(bad("the snapshot header is missing".into()));
     };
     let (last, last_membership) = codec::get_checkpoint_meta(meta)?;
     tracing::info!(index = last.index + 1, "receiving snapshot");
@@ -93,7 +93,7 @@ pub(super) async fn receive(
             SnapshotPart::Piece(piece) => file = write_piece(file, piece).await?,
             SnapshotPart::End => break,
             SnapshotPart::Head { .. } => {
-                return Err(bad("a second head came in the middle of a snapshot".into()));
+                return Err(bad("received a second snapshot header".into()));
             }
         }
     }

@@ -196,6 +196,10 @@ impl Applier {
             Command::UpdateMember { member, peer_urls } => {
                 self.change_members(|list| list.update(index, member, peer_urls))
             }
+            Command::RaiseFeatureLevel(level) => Ok(self.alter(|cluster| {
+                cluster.feature_level = cluster.feature_level.max(level);
+                Outcome::Applied
+            })),
             Command::SetClusterVersion(version) => Ok(self.alter(|cluster| {
                 cluster.version = Some(version);
                 Outcome::Applied

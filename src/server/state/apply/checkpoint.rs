@@ -1,7 +1,7 @@
 //! The replicated state at one position, as a stream of bytes.
 //!
 //! ```text
-//! checkpoint = "KVORUMCP", u32 version (1), section position, section cluster, section proposals,
+//! checkpoint = "KVORUMCP", u32 version, section position, section cluster, section proposals,
 //!              section records (any number), section end
 //! section    = u8 tag, u64 length of content, content, u32 CRC-32C of tag, length and content
 //!
@@ -13,12 +13,16 @@
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
 //! 5 end        u64 number of records in all, u64 number of their bytes
 //! ```
-//! Fixed integers are little-endian. Nothing follows the end section. Readers of version 1 refuse any other.
+//! Fixed integers are little-endian. Nothing follows the end section.
+//!
+//! The version is the cluster feature level plus 1, so a release refuses the state of a level that it does not
+//! support. Versions 1 and 2 have the same sections.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 
 use super::proposals::{Proposals, Run, WORDS};
@@ -26,7 +30,7 @@ use super::state::Cluster;
 use crate::mvcc::{Frozen, HashKv, Rebuilt};
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
-const VERSION: u32 = 1;
+const LATEST_VERSION: u32 = FeatureLevel::LATEST.0 + 1;
 
 /// A section's content is read in steps of this size, so that a broken length asks for no memory that no content fills.
 const READ_STEP_BYTES: u64 = 1 << 20;
@@ -78,7 +82,7 @@ impl Checkpoint {
     /// The writer's own.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(MAGIC)?;
-        out.write_all(&VERSION.to_le_bytes())?;
+        out.write_all(&(self.cluster.feature_level.0 + 1).to_le_bytes())?;
         write_section(out, Tag::Position, &self.encode_position())?;
         write_section(out, Tag::Cluster, &serde_json::to_vec(&*self.cluster)?)?;
         write_section(out, Tag::Proposals, &encode_proposals(&self.proposals))?;
@@ -92,6 +96,14 @@ impl Checkpoint {
         end.put_u64_le(records);
         end.put_u64_le(bytes);
         write_section(out, Tag::End, &end)
+    }
+
+    /// Returns the feature level of a stored checkpoint without reading its keys.
+    ///
+    /// # Errors
+    /// If the first sections are damaged or come from a later release.
+    pub fn read_feature_level(from: &mut dyn Read) -> Result<FeatureLevel, RestoreError> {
+        Input { from }.read_head().map(|(_, cluster)| cluster.feature_level)
     }
 
     fn encode_position(&self) -> Vec<u8> {
@@ -145,14 +157,23 @@ pub enum RestoreError {
     Read(#[from] io::Error),
     #[error("not a checkpoint: it begins with {found:02x?}, a checkpoint begins with {MAGIC:02x?}")]
     NotACheckpoint { found: [u8; 8] },
-    #[error("checkpoint has version {found}, this server reads version {VERSION}")]
+    #[error("checkpoint has version {found}, this server reads versions 1 to {LATEST_VERSION}")]
     Version { found: u32 },
+    #[error("checkpoint has the unknown field {field}")]
+    UnknownField { field: String },
     #[error("checkpoint ends within section {within}")]
     Short { within: &'static str },
     #[error("checkpoint section {section} has checksum {found:08x}, its content has {computed:08x}")]
     Checksum { section: &'static str, found: u32, computed: u32 },
     #[error("checkpoint section {section}: {reason}")]
     Content { section: &'static str, reason: String },
+}
+
+impl RestoreError {
+    /// Returns whether a later release wrote the checkpoint.
+    pub fn is_newer(&self) -> bool {
+        matches!(self, Self::Version { found: 1.. } | Self::UnknownField { .. })
+    }
 }
 
 /// A checkpoint that was read and checked from the first byte to the last.
@@ -167,14 +188,10 @@ pub(super) struct Restored {
 impl Restored {
     pub(super) fn read(from: &mut dyn Read) -> Result<Self, RestoreError> {
         let mut input = Input { from };
-        input.read_start()?;
-        let position = input.read_section(Tag::Position)?;
+        let (position, cluster) = input.read_head()?;
         let (index, term, mut space) = read_position(position)
             .and_then(|(index, term, space)| Ok((index, term, space?)))
             .map_err(|reason| content(Tag::Position, reason))?;
-        let cluster = input.read_section(Tag::Cluster)?;
-        let cluster =
-            serde_json::from_slice(&cluster).map_err(|error| content(Tag::Cluster, error.to_string()))?;
         let proposals = read_proposals(input.read_section(Tag::Proposals)?)
             .ok_or_else(|| content(Tag::Proposals, "wrong length".into()))?;
         input.read_records(&mut space)?;
@@ -191,13 +208,28 @@ struct Input<'a> {
 }
 
 impl Input<'_> {
-    fn read_start(&mut self) -> Result<(), RestoreError> {
+    /// Reads the version, the position section and the cluster section.
+    fn read_head(&mut self) -> Result<(Bytes, Cluster), RestoreError> {
+        let feature_level = self.read_start()?;
+        let position = self.read_section(Tag::Position)?;
+        let json = self.read_section(Tag::Cluster)?;
+        let mut unknown = None;
+        let mut json = serde_json::Deserializer::from_slice(&json);
+        let cluster = serde_ignored::deserialize(&mut json, |field| unknown = Some(field.to_string()))
+            .map_err(|error| content(Tag::Cluster, error.to_string()))?;
+        match unknown {
+            Some(field) => Err(RestoreError::UnknownField { field }),
+            None => Ok((position, Cluster { feature_level, ..cluster })),
+        }
+    }
+
+    fn read_start(&mut self) -> Result<FeatureLevel, RestoreError> {
         let found = self.read_array("start")?;
         if &found != MAGIC {
             return Err(RestoreError::NotACheckpoint { found });
         }
         match u32::from_le_bytes(self.read_array("start")?) {
-            VERSION => Ok(()),
+            version @ 1..=LATEST_VERSION => Ok(FeatureLevel(version - 1)),
             found => Err(RestoreError::Version { found }),
         }
     }
@@ -217,12 +249,12 @@ impl Input<'_> {
             if data != expected {
                 return Err(content(
                     tag,
-                    format!("it does not count the {records} records of {bytes} bytes before it"),
+                    format!("the totals do not match the {records} records of {bytes} bytes that were read"),
                 ));
             }
             let mut behind = [0];
             if self.from.read(&mut behind)? != 0 {
-                return Err(content(tag, "something follows the end".into()));
+                return Err(content(tag, "trailing data".into()));
             }
             return Ok(());
         }
@@ -237,7 +269,7 @@ impl Input<'_> {
         let within = tags[0].name();
         let [number] = self.read_array(within)?;
         let tag = tags.iter().copied().find(|tag| *tag as u8 == number);
-        let tag = tag.ok_or_else(|| content(tags[0], format!("section {number} is in its place")))?;
+        let tag = tag.ok_or_else(|| content(tags[0], format!("found section {number} instead")))?;
         let len = u64::from_le_bytes(self.read_array(within)?);
         let mut data = Vec::with_capacity(len.min(READ_STEP_BYTES) as usize);
         if (&mut self.from).take(len).read_to_end(&mut data)? as u64 != len {

@@ -4,6 +4,7 @@
 //! requests into operations by the same functions, after its own checks.
 
 use bytes::Bytes;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{LeaseId, MemberId, Revision};
 use kvorum_proto::command::{self as proto, envelope};
@@ -31,23 +32,34 @@ impl Envelope {
     /// # Errors
     /// What the bytes lack or hold that no command has.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let message = proto::Envelope::decode(bytes).map_err(unreadable)?;
+        let message: proto::Envelope = decode_strictly(bytes)?;
         let id = ProposalId { origin: MemberId(message.origin), sequence: message.sequence };
         let command = message.command.ok_or_else(|| missing("command"))?;
         Ok(Envelope { id, command: from_proto(command)? })
     }
 }
 
+/// Decodes a message and rejects unknown fields, because members would diverge if only some of them ignored one.
+/// Members write the shortest encoding, so a message that shrinks when it is encoded again has lost a field.
+fn decode_strictly<M: Message + Default>(bytes: Bytes) -> Result<M, DecodeError> {
+    let length = bytes.len();
+    let message = M::decode(bytes).map_err(unreadable)?;
+    if message.encoded_len() != length {
+        return Err(DecodeError { reason: "unknown command or field".to_owned(), is_newer: true });
+    }
+    Ok(message)
+}
+
 fn unreadable(error: prost::DecodeError) -> DecodeError {
-    DecodeError { reason: error.to_string() }
+    DecodeError { reason: error.to_string(), is_newer: false }
 }
 
 fn missing(field: &str) -> DecodeError {
-    DecodeError { reason: format!("{field} is missing") }
+    DecodeError { reason: format!("{field} is missing"), is_newer: false }
 }
 
-fn unknown(field: &str, value: i32) -> DecodeError {
-    DecodeError { reason: format!("{field} has the unknown value {value}") }
+fn unknown(field: &str, value: impl std::fmt::Display) -> DecodeError {
+    DecodeError { reason: format!("{field} has the unknown value {value}"), is_newer: true }
 }
 
 fn to_proto(command: &Command) -> envelope::Command {
@@ -78,6 +90,7 @@ fn to_proto(command: &Command) -> envelope::Command {
         }
         Command::SetClusterVersion(version) => envelope::Command::ClusterVersion(version.clone()),
         Command::BumpRevision { by } => envelope::Command::BumpRevision(*by),
+        Command::RaiseFeatureLevel(level) => envelope::Command::RaiseFeatureLevel(level.0),
     }
 }
 
@@ -85,9 +98,7 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
     Ok(match command {
         envelope::Command::Put(op) => Command::Put(put_from_proto(op)),
         envelope::Command::DeleteRange(op) => Command::DeleteRange(delete_from_proto(op)),
-        envelope::Command::Txn(op) => {
-            Command::Txn(txn_from_proto(pb::TxnRequest::decode(op).map_err(unreadable)?)?)
-        }
+        envelope::Command::Txn(op) => Command::Txn(txn_from_proto(decode_strictly(op)?)?),
         envelope::Command::Compact(op) => {
             Command::Compact { revision: Revision(op.revision), physical: op.physical }
         }
@@ -102,6 +113,10 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
         }
         envelope::Command::ClusterVersion(version) => Command::SetClusterVersion(version),
         envelope::Command::BumpRevision(by) => Command::BumpRevision { by },
+        envelope::Command::RaiseFeatureLevel(level) if level > FeatureLevel::LATEST.0 => {
+            return Err(unknown("feature level", level));
+        }
+        envelope::Command::RaiseFeatureLevel(level) => Command::RaiseFeatureLevel(FeatureLevel(level)),
     })
 }
 

@@ -3,6 +3,7 @@
 //! The encoding is made once, by the member that proposes; the same bytes go to the log, to peers
 //! and to apply. Everything that could differ between members (time, random numbers) is already in it.
 
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
@@ -49,6 +50,8 @@ pub enum Command {
     BumpRevision {
         by: u64,
     },
+    /// Raises the cluster feature level. A lower level changes nothing.
+    RaiseFeatureLevel(FeatureLevel),
 }
 
 impl Command {
@@ -63,6 +66,25 @@ impl Command {
             Command::Publish { .. } | Command::UpdateMember { .. } => "ClusterMemberAttrSet",
             Command::SetClusterVersion(_) => "ClusterVersionSet",
             Command::BumpRevision { .. } => "BumpRevision",
+            Command::RaiseFeatureLevel(_) => "RaiseFeatureLevel",
+        }
+    }
+
+    /// Returns the feature level that a member must support to apply this command.
+    pub fn feature_level(&self) -> FeatureLevel {
+        // No wildcard: each new command must state its level.
+        match self {
+            Command::Put(_)
+            | Command::DeleteRange(_)
+            | Command::Txn(_)
+            | Command::Compact { .. }
+            | Command::RaiseAlarm(_)
+            | Command::ClearAlarm { .. }
+            | Command::Publish { .. }
+            | Command::UpdateMember { .. }
+            | Command::SetClusterVersion(_)
+            | Command::BumpRevision { .. } => FeatureLevel::BASE,
+            Command::RaiseFeatureLevel(level) => (*level).max(FeatureLevel(1)),
         }
     }
 }
@@ -78,4 +100,6 @@ pub struct Envelope {
 #[error("log entry cannot be decoded: {reason}")]
 pub struct DecodeError {
     pub reason: String,
+    /// The entry is well formed, but has a field or value from a later release.
+    pub is_newer: bool,
 }

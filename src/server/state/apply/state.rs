@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, Alarms, Members};
 use kvorum_core::types::{LogIndex, Term};
 use parking_lot::Mutex;
@@ -17,6 +18,9 @@ pub(super) struct Cluster {
     pub(super) members: Arc<Members>,
     pub(super) alarms: Alarms,
     pub(super) version: Option<String>,
+    /// A checkpoint stores this in its version number.
+    #[serde(skip)]
+    pub(super) feature_level: FeatureLevel,
 }
 
 fn write_members<S: Serializer>(members: &Arc<Members>, to: S) -> Result<S::Ok, S::Error> {
@@ -62,6 +66,11 @@ impl State {
     /// The version that all members speak, such as "3.7.0"; None until it was first agreed on.
     pub fn cluster_version(&self) -> Option<String> {
         self.shared.cluster.load().version.clone()
+    }
+
+    /// Returns the cluster feature level.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.shared.cluster.load().feature_level
     }
 
     /// The last log entry that was applied; zeros before the first.

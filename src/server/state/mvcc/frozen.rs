@@ -57,7 +57,7 @@ pub(crate) struct Rebuilt {
 impl Rebuilt {
     pub(crate) fn new(revision: Revision, compacted: Revision, hashes: Vec<HashKv>) -> Result<Self, String> {
         if revision < Revision(1) || compacted < Revision(-1) || compacted > revision {
-            return Err(format!("revision {revision} with compacted revision {compacted}, which cannot be"));
+            return Err(format!("revision {revision} is inconsistent with compacted revision {compacted}"));
         }
         let mut space = Space { revision, compacted, hashes, ..Space::new() };
         if compacted >= Revision(0) {
@@ -76,7 +76,7 @@ impl Rebuilt {
         let mut offset = 0;
         while offset < data.len() {
             let record =
-                Record::parse(&data[offset..]).ok_or_else(|| format!("no whole record at byte {offset}"))?;
+                Record::parse(&data[offset..]).ok_or_else(|| format!("truncated record at byte {offset}"))?;
             records.push((offset, record));
             offset += record.len;
         }
@@ -110,7 +110,7 @@ impl Rebuilt {
         }
         if record.tombstone && fields.modified != Revision(0) || !record.tombstone && fields.modified != main
         {
-            return Err(wrong(&format!("says that it was written at {}", fields.modified)));
+            return Err(wrong(&format!("has mod revision {}", fields.modified)));
         }
         let space = &mut self.space;
         let position = space.index.find(fields.key, &space.log);

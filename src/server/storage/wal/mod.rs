@@ -37,6 +37,7 @@ use parking_lot::Mutex;
 
 use self::index::Index;
 use self::writer::Queue;
+use super::UnsupportedVersion;
 use super::fs::{Disk, Fs};
 
 /// One entry of the log; the payload is opaque here.
@@ -113,6 +114,8 @@ impl Default for Options {
 pub enum Error {
     #[error("log segment {}: corrupt at offset {offset}: {what}", path.display())]
     Corrupt { path: PathBuf, offset: u64, what: String },
+    #[error(transparent)]
+    UnsupportedVersion(#[from] UnsupportedVersion),
     #[error("log in {}: {source}", folder.display())]
     Io { folder: PathBuf, source: io::Error },
 }
@@ -122,6 +125,7 @@ impl From<Error> for io::Error {
     fn from(error: Error) -> io::Error {
         let kind = match &error {
             Error::Corrupt { .. } => io::ErrorKind::InvalidData,
+            Error::UnsupportedVersion(newer) => return newer.clone().into(),
             Error::Io { source, .. } => source.kind(),
         };
         io::Error::new(kind, error)
@@ -140,7 +144,7 @@ impl Look {
     /// Reads the log in `folder`; a folder that is not there holds nothing.
     ///
     /// # Errors
-    /// [`Error::Io`] alone.
+    /// [`Error::Io`] or [`Error::UnsupportedVersion`].
     pub fn at(folder: &Path) -> Result<Look, Error> {
         Self::on(&Disk::default(), folder)
     }

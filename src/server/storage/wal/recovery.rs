@@ -8,6 +8,7 @@ use super::index::{Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::writer::{Files, file_name, files};
 use super::{Error, Record};
+use crate::UnsupportedVersion;
 use crate::fs::{File, Fs};
 
 /// What the segments hold, and where writing goes on: always in a new segment, whose salt makes
@@ -63,10 +64,11 @@ fn read(fs: &dyn Fs, folder: &Path, sequences: &[u64], index: &mut Index) -> Res
         let is_last = at + 1 == sequences.len();
         if at > 0 && sequences[at - 1] + 1 != *sequence {
             let (path, what) = (folder.join(file_name(*sequence)), sequence - 1);
-            let what = format!("segment {what:016x} before it is missing");
+            let what = format!("the previous segment {what:016x} is missing");
             return Err(Error::Corrupt { path, offset: 0, what });
         }
         let (reader, file) = Reader::open(fs, folder, *sequence, is_last).map_err(io_error)?;
+        reader.check_version()?;
         reader.take_in(index, file)?;
         last = Some(reader);
     }
@@ -97,7 +99,7 @@ impl Reader {
 
     fn take_in(&self, index: &mut Index, file: Arc<dyn File>) -> Result<(), Error> {
         let Some(header) = self.header() else {
-            return Err(self.corrupt(0, "its header is damaged"));
+            return Err(self.corrupt(0, "the header is damaged"));
         };
         index.segments.push_back(Segment { header, file, greatest: None });
         let mut offset = HEADER_BYTES;
@@ -109,9 +111,20 @@ impl Reader {
                     self.apply(index, &record, Place { sequence: self.sequence, offset })?;
                     offset += taken as u64;
                 }
+                Some((Content::Unknown { kind }, _)) => return Err(self.unknown_record(kind, offset).into()),
                 None => return self.judge_hole(header, offset),
             }
         }
+    }
+
+    pub(super) fn check_version(&self) -> Result<(), UnsupportedVersion> {
+        let Some(version) = Header::newer_version(&self.bytes) else { return Ok(()) };
+        Err(UnsupportedVersion(format!("WAL segment {} has format version {version}", self.path.display())))
+    }
+
+    pub(super) fn unknown_record(&self, kind: u8, offset: u64) -> UnsupportedVersion {
+        let path = self.path.display();
+        UnsupportedVersion(format!("WAL segment {path} has a record of kind {kind} at offset {offset}"))
     }
 
     pub(super) fn header(&self) -> Option<Header> {
@@ -155,7 +168,9 @@ impl Reader {
         match self.batches_behind(header, offset).find(|(_, durable)| *durable > hole) {
             None => Ok(()),
             Some((at, _)) => {
-                let what = format!("a record is damaged, and the batch at offset {at} says it was durable");
+                let what = format!(
+                    "a record is damaged, and the batch at offset {at} shows that it had been synced"
+                );
                 Err(self.corrupt(offset, &what))
             }
         }
@@ -177,7 +192,7 @@ impl Reader {
                 Content::Batch { durable: place } if place.sequence == self.sequence => {
                     durable = place.offset
                 }
-                Content::Batch { .. } | Content::Record(_) => {}
+                Content::Batch { .. } | Content::Record(_) | Content::Unknown { .. } => {}
                 Content::End => is_sealed = true,
             }
             end += taken as u64;

@@ -22,8 +22,9 @@ pub(super) fn pieces(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<Index>> {
     let mut pieces = Pieces::default();
     for sequence in &sequences {
         let (reader, file) = Reader::open(fs, folder, *sequence, Some(sequence) == sequences.last())?;
+        reader.check_version()?;
         if let Some(header) = reader.header() {
-            pieces.take_segment(&reader, header, file);
+            pieces.take_segment(&reader, header, file)?;
         }
     }
     Ok(pieces.end())
@@ -36,7 +37,7 @@ struct Pieces {
 }
 
 impl Pieces {
-    fn take_segment(&mut self, reader: &Reader, header: Header, file: Arc<dyn File>) {
+    fn take_segment(&mut self, reader: &Reader, header: Header, file: Arc<dyn File>) -> io::Result<()> {
         let before = self.last.segments.back().map(|before| before.header.sequence);
         if before.is_some_and(|before| before + 1 != header.sequence) {
             self.part();
@@ -46,17 +47,20 @@ impl Pieces {
         let mut offset = HEADER_BYTES;
         loop {
             match header.decode_record(reader.rest(offset), offset) {
-                Some((Content::End, _)) => return,
+                Some((Content::End, _)) => return Ok(()),
+                Some((Content::Unknown { kind }, _)) => {
+                    return Err(reader.unknown_record(kind, offset).into());
+                }
                 Some((Content::Batch { .. }, taken)) => offset += taken as u64,
                 Some((Content::Record(record), taken)) => {
                     self.take(&record, Place { sequence: header.sequence, offset });
                     offset += taken as u64;
                 }
                 // The log's own end.
-                None if reader.judge_hole(header, offset).is_ok() => return,
+                None if reader.judge_hole(header, offset).is_ok() => return Ok(()),
                 None => {
                     self.part();
-                    let Some((next, _)) = reader.batches_behind(header, offset).next() else { return };
+                    let Some((next, _)) = reader.batches_behind(header, offset).next() else { return Ok(()) };
                     offset = next;
                 }
             }

@@ -15,6 +15,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{Entry, Record};
+use crate::version::newer_version;
 
 pub(super) const HEADER_BYTES: u64 = 64;
 const RECORD_HEAD_BYTES: usize = 16;
@@ -51,9 +52,15 @@ pub(super) struct Header {
 /// What one record holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Content {
-    Batch { durable: Place },
+    Batch {
+        durable: Place,
+    },
     Record(Record),
     End,
+    /// A record from a later release: its checksum is valid and its kind is unknown.
+    Unknown {
+        kind: u8,
+    },
 }
 
 impl Header {
@@ -74,6 +81,12 @@ impl Header {
         let magic = bytes.split_off(..8)?;
         let header = Self { sequence: bytes.get_u64_le(), salt: bytes.get_u64_le() };
         (magic == MAGIC && bytes.get_u32_le() == sum).then_some(header)
+    }
+
+    /// Returns the format version of an intact header that a later release wrote.
+    pub(super) fn newer_version(bytes: &[u8]) -> Option<u8> {
+        let (head, mut sum) = bytes.get(..28)?.split_at(24);
+        newer_version(head, MAGIC).filter(|_| sum.get_u32_le() == crc32c::crc32c(head))
     }
 
     fn sum(self, offset: u64, kind: u8, payload: &[u8]) -> u32 {
@@ -198,6 +211,8 @@ fn content(kind: u8, mut payload: &[u8]) -> Option<Content> {
             Content::Record(Record::Purged { through, position: whole(payload) })
         }
         END => Content::End,
-        _ => return None,
+        // Zeroed space, even if the checksum happens to match.
+        0 => return None,
+        _ => Content::Unknown { kind },
     })
 }

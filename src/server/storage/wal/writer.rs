@@ -99,7 +99,7 @@ impl Queue {
         if let Err(refused) = sender.send(job)
             && let Some(done) = refused.0.done
         {
-            done(Err(io::Error::other("the log's writer has ended")));
+            done(Err(io::Error::other("the WAL writer has stopped")));
         }
     }
 }
@@ -351,7 +351,7 @@ impl Writer {
         self.durable = Place { sequence: header.sequence, offset: current.offset };
         self.current = Some(current);
         self.index.lock().segments.push_back(segment);
-        tracing::debug!(segment = %path.display(), "log segment begun");
+        tracing::debug!(segment = %path.display(), "created WAL segment");
         Ok(())
     }
 
