@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use kvorum::client::{Client, Error, MemberState, Timeouts};
+use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::types::MemberId;
 use rustix::process::Signal;
@@ -16,7 +17,7 @@ use super::call::answer;
 use super::clocks::{self, Turned};
 use super::process::{Launch, Process, read_log};
 use super::tools::Server;
-use super::wait::until;
+use super::wait::{holds, until};
 
 /// For anything that will happen, soon or late: generous, since two cores may be busy with other work.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -31,7 +32,7 @@ pub(crate) struct Member {
     pub(crate) data_dir: PathBuf,
     pub(crate) client_url: String,
     pub(crate) peer_url: String,
-    program: PathBuf,
+    pub(crate) program: PathBuf,
     folder: PathBuf,
     log: PathBuf,
     process: Option<Process>,
@@ -167,6 +168,15 @@ impl Member {
             }
             let health = self.client.health().await.map_err(|error| error.to_string())?;
             if health.healthy { Ok(()) } else { Err(health.reason) }
+        })
+        .await;
+    }
+
+    /// Waits until the member has applied this cluster feature level.
+    pub(crate) async fn wait_for_level(&self, level: FeatureLevel) {
+        until(&format!("{} to reach feature level {level}", self.name), PATIENCE, async || {
+            let state = self.state().await?;
+            holds(state.feature_level == Some(level), state)
         })
         .await;
     }

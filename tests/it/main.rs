@@ -18,6 +18,7 @@ mod discovery_tls;
 mod discovery_v3;
 mod empty_disk;
 mod failures;
+mod golden;
 mod http;
 mod leadership;
 mod life;

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Records the data that a release writes: create.sh RELEASE, for example 0.1.
+# Run it once per release. tests/it/golden.rs checks that later releases read the archive.
+set -euo pipefail
+
+release=$1
+archive=$(cd "$(dirname "$0")" && pwd)/$release.tar.gz
+PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
+work=$(mktemp -d)
+trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
+cd "$work"
+
+client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380 registry=127.0.0.1:19381
+export ETCDCTL_ENDPOINTS=$client
+"kvorum-$release" --name m0 --data-dir data --snapshot-count 40 --log-level error \
+  --listen-client-urls $client --advertise-client-urls $client \
+  --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
+"kvorumctl-$release" discovery serve --listen $registry --data-dir registry --token golden=3 &
+get() { curl -fsS --retry 30 --retry-delay 1 --retry-all-errors "$@"; }
+get $client/readyz
+
+write_commands() {
+  etcdctl put "$1/text" "grüße"
+  printf '\0\377' | etcdctl put "$1/binary"
+  etcdctl put "$1/deleted" value
+  etcdctl del "$1/deleted"
+  printf 'version("%s/text") = "1"\n\nput %s/text second\nget %s/binary\n\n\n' "$1" "$1" "$1" | etcdctl txn
+  etcdctl compact "$2"
+  local learner
+  learner=$(etcdctl member add "$1" --learner --peer-urls http://127.0.0.1:19382 | awk 'NR == 1 { print $2 }')
+  etcdctl member update "$learner" --peer-urls http://127.0.0.1:19383
+  etcdctl member remove "$learner"
+}
+
+# The first round ends up in the checkpoint, and the second only in the WAL.
+write_commands checkpoint 2
+for number in $(seq 35); do etcdctl put "counter/$((number % 3))" "$number"; done
+write_commands wal 4
+etcdctl put last last-value
+etcdctl get '' --prefix --write-out json >keys.json
+etcdctl endpoint hashkv --write-out json >hash.json
+
+get -X PUT -d value=m0=$peer "http://$registry/golden/1?prevExist=false"
+get "http://$registry/golden" >token.json
+
+jobs -p | xargs kill
+wait
+tar --create --gzip --file "$archive" --sort name --owner 0 --group 0 --numeric-owner -- *

@@ -1,0 +1,202 @@
+//! Data directories that Kvorum 0.1 wrote (`tests/golden`), and copies edited to look like a later release's.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use kvorum::client::{Client, ServerState};
+use kvorum::feature::FeatureLevel;
+use kvorum::reason::ReasonCode;
+use kvorum::storage::wal::{Entry, Options, Record, Wal};
+use serde_json::Value;
+
+use crate::common::address::Address;
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::edit;
+use crate::common::member::{Member, PATIENCE, TIMEOUTS};
+use crate::common::process::{Launch, Process};
+use crate::common::tools::tool;
+use crate::common::wait::{holds, until};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const SEGMENT: &str = "member/wal/0000000000000001.log";
+
+fn unpack(bench: &Bench) -> PathBuf {
+    let directory = bench.ground().folder;
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/0.1.tar.gz");
+    assert!(Command::new("tar").args(["-xzf", archive]).current_dir(&directory).status().unwrap().success());
+    directory
+}
+
+/// Returns a stopped member on the golden data, and the directory with the responses that 0.1 gave.
+fn golden_member(bench: &Bench) -> (Member, PathBuf) {
+    let golden = unpack(bench);
+    let member = Cluster::prepare(bench, Plan { members: 1, ..Plan::default() }).members.remove(0);
+    fs::rename(golden.join("data"), &member.data_dir).unwrap();
+    (member, golden)
+}
+
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+}
+
+fn assert_has_golden_data(member: &Member, golden: &Path) {
+    let etcdctl = |arguments: &[&str]| -> Value {
+        let mut command = Command::new(tool("etcdctl"));
+        command.args(["--endpoints", &member.client_url, "--command-timeout=60s", "-w", "json"]);
+        serde_json::from_slice(&command.args(arguments).output().unwrap().stdout).unwrap()
+    };
+    let (keys, expected) = (etcdctl(&["get", "", "--prefix"]), read_json(&golden.join("keys.json")));
+    for field in ["/kvs", "/header/revision", "/header/cluster_id", "/header/member_id"] {
+        assert_eq!(keys.pointer(field).unwrap(), expected.pointer(field).unwrap(), "{field}");
+    }
+    let (hash, expected) = (etcdctl(&["endpoint", "hashkv"]), read_json(&golden.join("hash.json")));
+    for field in ["/0/HashKV/hash", "/0/HashKV/compact_revision"] {
+        assert_eq!(hash.pointer(field).unwrap(), expected.pointer(field).unwrap(), "{field}");
+    }
+}
+
+#[test]
+fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut member, golden) = golden_member(bench);
+        // The last round shows that the flag does not lower the level.
+        for (allowed, level, readable_since) in [(0, 0, "0.1"), (1, 1, "0.2"), (0, 1, "0.2")] {
+            member.environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), allowed.to_string())];
+            member.start();
+            member.ready().await;
+            assert_has_golden_data(&member, &golden);
+            member.wait_for_level(FeatureLevel(level)).await;
+            member.stop().await;
+            let identity = read_json(&member.data_dir.join("member/identity.json"));
+            assert_eq!(identity["readableSince"], readable_since);
+        }
+    });
+}
+
+#[test]
+fn a_new_cluster_has_the_latest_level_when_it_is_ready() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        for member in Cluster::form(bench, Plan::steady()).await.members {
+            assert_eq!(member.state().await.unwrap().feature_level, Some(FeatureLevel::LATEST));
+        }
+    });
+}
+
+#[test]
+fn a_discovery_registry_of_0_1_opens() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (golden, address) = (unpack(bench), Address::claim());
+        let listen = address.client_url().replace("http://", "--listen=");
+        let _registry = Process::start(&Launch {
+            program: env!("CARGO_BIN_EXE_kvorumctl").into(),
+            arguments: ["discovery", "serve", "--data-dir=registry", &listen].map(String::from).into(),
+            environment: Vec::new(),
+            folder: golden.clone(),
+            log: bench.log_file("registry"),
+        });
+        let client = Client::connect([address.client_url()], TIMEOUTS).unwrap();
+        let get = async || client.http_get("/golden").await.map_err(|error| error.to_string());
+        let response = until("the registry", PATIENCE, get).await;
+        assert_eq!(
+            serde_json::from_slice::<Value>(&response.body).unwrap(),
+            read_json(&golden.join("token.json"))
+        );
+    });
+}
+
+fn rewrite(path: &Path, change: impl FnOnce(&mut [u8])) {
+    let mut bytes = fs::read(path).unwrap();
+    change(&mut bytes);
+    fs::write(path, bytes).unwrap();
+}
+
+fn checkpoint(data: &Path) -> PathBuf {
+    edit::checkpoint_with(data, "checkpoint/text").unwrap()
+}
+
+fn set_segment_version(data: &Path) {
+    rewrite(&data.join(SEGMENT), |bytes| {
+        bytes[7] = 9;
+        let sum = crc32c::crc32c(&bytes[..24]);
+        bytes[24..28].copy_from_slice(&sum.to_le_bytes());
+    });
+}
+
+/// Changes the last record, which a reader could mistake for a torn write.
+fn set_last_record_kind(data: &Path) {
+    rewrite(&data.join(SEGMENT), |bytes| {
+        let length = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap()) as usize;
+        let next = |at: &usize| {
+            Some((at + 16 + length(*at)).next_multiple_of(8)).filter(|next| bytes.get(next + 4) > Some(&0))
+        };
+        let at = std::iter::successors(Some(64), next).last().unwrap();
+        let payload = at + 16..at + 16 + length(at);
+        bytes[at + 4] = 99;
+        let summed =
+            [&bytes[16..24], &(at as u64).to_le_bytes(), &bytes[at..at + 5], &bytes[payload]].concat();
+        bytes[at + 8..at + 12].copy_from_slice(&crc32c::crc32c(&summed).to_le_bytes());
+    });
+}
+
+fn append_entry(data: &Path, payload: &'static [u8]) {
+    let (wal, recovered) = Wal::open(&data.join("member/wal"), Options::default()).unwrap();
+    let (index, term) = (recovered.last.unwrap() + 1, recovered.last_term.unwrap());
+    wal.write(vec![Record::Entry(Entry { index, term, payload: payload.into() })]).unwrap();
+}
+
+async fn start_and_expect(member: &mut Member, state: ServerState, code: ReasonCode, case: &str) {
+    member.start();
+    let report = until(case, PATIENCE, async || {
+        let report = member.state().await?;
+        holds(report.state != ServerState::Starting, &report).map(|()| report)
+    })
+    .await;
+    assert_eq!((report.state, report.reason_code), (state, Some(code)), "{case}: {report:?}");
+    assert_eq!(report.needs_release.is_empty(), code != ReasonCode::DataTooNew, "{case}");
+    member.stop().await;
+}
+
+#[test]
+fn newer_data_is_reported_as_newer_and_is_not_dropped() {
+    type Edit = fn(&Path);
+    let cases: [(&str, Edit); 11] = [
+        ("WAL version", set_segment_version),
+        ("WAL record kind", set_last_record_kind),
+        ("entry kind", |data| append_entry(data, b"\x63")),
+        ("command", |data| append_entry(data, b"\x01\xfa\x07\x00")),
+        ("envelope field", |data| append_entry(data, b"\x01\x1a\x03\x0a\x01k\xf8\x07\x01")),
+        ("put field", |data| append_entry(data, b"\x01\x1a\x06\x0a\x01k\xf8\x07\x01")),
+        ("feature level", |data| append_entry(data, b"\x03\x60\x63")),
+        ("membership field", |data| append_entry(data, b"\x02{\"voters\":[],\"members\":[],\"new\":1}")),
+        ("checkpoint version", |data| edit::change(&checkpoint(data), "KVCKPT\0\x01", "KVCKPT\0\x09")),
+        ("checkpoint body version", |data| edit::change(&checkpoint(data), "KVORUMCP\x01", "KVORUMCP\x09")),
+        ("checkpoint field", |data| edit::change(&checkpoint(data), "\"version\"", "\"unknown\"")),
+    ];
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        for (case, make_newer) in cases {
+            let (mut member, _) = golden_member(bench);
+            make_newer(&member.data_dir);
+            let flags = member.flags.clone();
+            // Each start finds the newer data again, so the one before it dropped nothing.
+            for flag in ["--log-level=info", "--force-new-cluster", "--kvorum-hold"] {
+                member.flags = [&flags[..], &[flag.to_owned()]].concat();
+                let case = format!("{case} with {flag}");
+                start_and_expect(&mut member, ServerState::Refused, ReasonCode::DataTooNew, &case).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_flipped_version_bit_is_corruption() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        for file in [checkpoint, |data: &Path| data.join(SEGMENT)] {
+            let (mut member, _) = golden_member(bench);
+            rewrite(&file(&member.data_dir), |bytes| bytes[7] ^= 2);
+            start_and_expect(&mut member, ServerState::Safe, ReasonCode::DataCorrupt, "a flipped bit").await;
+        }
+    });
+}

@@ -1,0 +1,155 @@
+//! Clusters of 0.1 and current members.
+
+use std::time::Duration;
+
+use kvorum::client::{Role, ServerState};
+use kvorum::feature::FeatureLevel;
+
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::call::{add_member, promote_member};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::load::Load;
+use crate::common::member::{Member, PATIENCE};
+use crate::common::tools::{Server, server, tool};
+use crate::common::wait::{holds, until};
+
+const LIMIT: Duration = Duration::from_secs(90);
+
+fn old() -> Server {
+    Server { path: tool("kvorum-0.1"), is_ours: true }
+}
+
+/// A cluster that writes checkpoints often and keeps little of its log.
+async fn cluster_of(bench: &Bench, server: Server) -> Cluster {
+    let flags = vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned()];
+    Cluster::form(bench, Plan { server, flags, ..Plan::default() }).await
+}
+
+async fn restart_with(member: &mut Member, server: Server) {
+    member.stop().await;
+    member.program = server.path;
+    member.start();
+    member.ready().await;
+}
+
+/// Restarts these members one at a time, and lets each of them lead for a while.
+async fn update(cluster: &mut Cluster, load: &Load, members: &[usize], server: Server) {
+    for at in members {
+        restart_with(&mut cluster.members[*at], server.clone()).await;
+        load.progress(100, PATIENCE).await;
+        cluster.hand_over_to(*at).await;
+        load.progress(100, PATIENCE).await;
+    }
+}
+
+#[test]
+fn a_rolling_update_loses_no_write_and_ends_rollback() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster_of(bench, old()).await;
+        let load = Load::start(&cluster, 4);
+        update(&mut cluster, &load, &[0, 1, 2], server()).await;
+        for member in &cluster.members {
+            member.wait_for_level(FeatureLevel::LATEST).await;
+        }
+
+        let member = &mut cluster.members[0];
+        member.stop().await;
+        member.program = old().path;
+        member.start();
+        until("0.1 to refuse the data", PATIENCE, async || {
+            let state = member.state().await?;
+            holds(state.state == ServerState::Refused && state.needs_release == "0.2", state)
+        })
+        .await;
+        restart_with(member, server()).await;
+        bench.note(&format!("{:?}", load.judge(&mut cluster).await));
+    });
+}
+
+#[test]
+fn a_partial_update_can_be_rolled_back() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster_of(bench, old()).await;
+        let load = Load::start(&cluster, 4);
+        update(&mut cluster, &load, &[0, 1], server()).await;
+        // A member that is down holds the level back too.
+        cluster.members[2].kill();
+        load.progress(300, PATIENCE).await;
+        cluster.start().await;
+        update(&mut cluster, &load, &[1, 0], old()).await;
+        load.judge(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_complete_update_with_a_deferred_level_can_be_rolled_back() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster_of(bench, old()).await;
+        let load = Load::start(&cluster, 4);
+        cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), "0".into())];
+        update(&mut cluster, &load, &[0, 1, 2], server()).await;
+        update(&mut cluster, &load, &[0, 1, 2], old()).await;
+        load.judge(&mut cluster).await;
+    });
+}
+
+#[test]
+fn snapshots_are_installed_in_both_directions() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        for upgraded in [&[0][..], &[1, 2]] {
+            let mut cluster = cluster_of(bench, old()).await;
+            let load = Load::start(&cluster, 4);
+            update(&mut cluster, &load, upgraded, server()).await;
+            // Member 0 runs one release, and both members that can send it a snapshot run the other.
+            let received = |member: &Member| member.log_text().matches("receiving snapshot").count();
+            let before = received(&cluster.members[0]);
+            while received(&cluster.members[0]) == before {
+                cluster.members[0].kill();
+                load.progress(500, PATIENCE).await;
+                cluster.start().await;
+            }
+            cluster.members[0].kill();
+            cluster.start().await;
+            load.judge(&mut cluster).await;
+        }
+    });
+}
+
+#[test]
+fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster_of(bench, server()).await;
+        cluster.put("key", "value").await;
+        let client = cluster.client();
+        let joiner = cluster.place_joining();
+        joiner.program = old().path;
+        let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
+        joiner.start();
+        until("the refusal to be logged", PATIENCE, async || {
+            let log = cluster.members[0].log_text();
+            holds(log.contains("needs feature level 1, but the peer supports only level 0"), "not yet")
+        })
+        .await;
+        let joiner = &mut cluster.members[3];
+        assert_eq!(joiner.state().await.unwrap().position.last_index, 0);
+
+        joiner.stop().await;
+        joiner.program = server().path;
+        joiner.start();
+        promote_member(&client, id).await;
+        joiner.wait_for_level(FeatureLevel::LATEST).await;
+        cluster.assert_equal_stores().await;
+    });
+}
+
+#[test]
+fn old_and_new_members_bootstrap_a_cluster_together() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::prepare(bench, Plan::default());
+        cluster.members[0].program = old().path;
+        cluster.start().await;
+        cluster.put("key", "value").await;
+        cluster.assert_equal_stores().await;
+        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(FeatureLevel::BASE));
+    });
+}
