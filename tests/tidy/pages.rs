@@ -1,41 +1,108 @@
-//! docs/operations: one page for each situation, to be found by what people see.
+//! Checks the manual: runbooks can be found by symptom, and links and source paths resolve.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use crate::source::root;
 
-const COMMAND: &str = "`kubectl get kvc`";
+fn read(page: &Path) -> String {
+    fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
+}
 
-/// The head of what it prints.
-const PRINTED: &str = "NAME   READY   MEMBERS";
+/// Returns the Markdown files directly inside a directory of the repository.
+fn pages_in(directory: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(root().join(directory)).expect("the directory exists");
+    let paths = entries.map(|entry| entry.expect("the directory is readable").path());
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
+}
 
-fn read(page: &str) -> String {
-    fs::read_to_string(root().join("docs/operations").join(page)).expect("it is there")
+fn all_pages() -> Vec<PathBuf> {
+    ["", "docs", "docs/operations", "docs/decisions", "tests/kube"].into_iter().flat_map(pages_in).collect()
+}
+
+/// Returns the text outside fenced code blocks.
+fn prose(text: &str) -> String {
+    text.split("```").step_by(2).collect()
+}
+
+fn relative_links(text: &str) -> Vec<String> {
+    let without_code: String = prose(text).split('`').step_by(2).collect();
+    let targets = without_code.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+    targets.filter(|target| !target.contains("://")).map(str::to_owned).collect()
+}
+
+/// Returns the anchors that GitHub generates for the headings.
+fn anchors(text: &str) -> Vec<String> {
+    let anchor = |heading: &str| {
+        let mut anchor = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        anchor.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+        anchor
+    };
+    prose(text).lines().filter(|line| line.starts_with('#')).map(anchor).collect()
+}
+
+fn resolves(page: &Path, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
+    target.exists() && (anchor.is_empty() || anchors(&read(&target)).iter().any(|found| found == anchor))
 }
 
 #[test]
-fn each_page_begins_with_what_people_see_and_has_a_row() {
-    let rows = read("README.md");
-    for page in fs::read_dir(root().join("docs/operations")).expect("it is there") {
-        let page = page.expect("it can be read").file_name().into_string().expect("its name is text");
-        if page == "README.md" {
-            continue;
-        }
+fn each_runbook_starts_with_its_symptom_and_is_indexed() {
+    let index = root().join("docs/operations/README.md");
+    let links = relative_links(&read(&index));
+    for page in pages_in("docs/operations").into_iter().filter(|page| *page != index) {
         let text = read(&page);
         let first = text.split("\n\n").nth(1).unwrap_or_default();
-        assert!(first.contains(COMMAND) || first.contains(PRINTED), "{page} begins with: {first}");
-        assert!(rows.contains(&format!("({page})")), "README.md does not lead to {page}");
+        assert!(first.contains("`kubectl get kvc`"), "{} starts with: {first}", page.display());
+        assert!(links.iter().any(|link| page.ends_with(link)), "{} is not in the index", page.display());
     }
 }
 
 #[test]
-fn each_phase_is_told_of() {
-    let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("it is JSON");
+fn the_runbook_index_covers_each_phase() {
+    let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
     let status = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
-    let phases = status["properties"]["phase"]["enum"].as_array().expect("phases are a closed list");
+    let phases = status["properties"]["phase"]["enum"].as_array().expect("the phase is an enum");
     let phases: Vec<_> = phases.iter().filter_map(|phase| phase.as_str()).collect();
     assert!(phases.contains(&"Paused"), "{phases:?}");
-    let rows = read("README.md");
-    let lost: Vec<_> = phases.iter().filter(|phase| !rows.contains(&format!("`{phase}`"))).collect();
-    assert!(lost.is_empty(), "docs/operations/README.md says nothing of {lost:?}");
+    let index = read(&root().join("docs/operations/README.md"));
+    let missing: Vec<_> = phases.iter().filter(|phase| !index.contains(&format!("`{phase}`"))).collect();
+    assert!(missing.is_empty(), "docs/operations/README.md does not mention {missing:?}");
+}
+
+#[test]
+fn relative_links_resolve() {
+    let mut broken = Vec::new();
+    for page in all_pages() {
+        let links = relative_links(&read(&page)).into_iter().filter(|link| !resolves(&page, link));
+        broken.extend(links.map(|link| format!("{}: {link}", page.display())));
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+#[test]
+fn the_link_check_finds_missing_files_and_headings() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let page = directory.path().join("a.md");
+    let text = "# Scale, `tune`\n```sh\n# comment [x](fenced.md)\n```\n`[x](code.md)` [x](https://example.com)\n\
+                [x](a.md) [x](a.md#scale-tune) [`x`](b.md) [x](#comment)\n";
+    fs::write(&page, text).expect("the page is written");
+    let broken: Vec<_> = relative_links(text).into_iter().filter(|link| !resolves(&page, link)).collect();
+    assert_eq!(broken, ["b.md", "#comment"]);
+}
+
+#[test]
+fn quoted_source_paths_exist() {
+    let mut missing = Vec::new();
+    for page in all_pages() {
+        let text = prose(&read(&page));
+        let words = text.split('`').skip(1).step_by(2).flat_map(str::split_whitespace);
+        for path in words.filter(|word| word.starts_with("src/") || word.starts_with("tests/")) {
+            if !root().join(path).exists() {
+                missing.push(format!("{}: {path}", page.display()));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "missing source paths: {missing:#?}");
 }
