@@ -1,4 +1,4 @@
-//! `KvorumCluster`: what a user asks for.
+//! `KvorumCluster`: the desired state.
 
 #![expect(unreachable_pub, reason = "the schema derive repeats each type inside a function")]
 
@@ -13,12 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use super::status::KvorumClusterStatus;
 
-/// The most members a cluster may have: every write waits for a majority of them, so more
-/// members make a cluster slower and, from nine on, hardly safer.
+/// Maximum cluster size. More members slow down writes and add little fault tolerance.
 pub const REPLICAS_MAX: i32 = 9;
 
-/// The longest name of a cluster: members, Services and labels are named after it, and a DNS
-/// label ends at 63 characters.
+/// Maximum length of a cluster name. Names derived from it must fit in a 63-character DNS label.
 pub const NAME_CHARACTERS_MAX: usize = 40;
 
 /// Heartbeats that must fit into one election timeout.
@@ -27,10 +25,10 @@ pub const HEARTBEATS_PER_ELECTION_MIN: i32 = 5;
 /// The longest election timeout, in milliseconds.
 pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
 
-// Messages print numbers by format(): string() of a number has no length that the API server
-// could estimate, and it refuses the whole CRD for its cost.
+// CEL messages use format() for numbers. The API server cannot bound the length of string(),
+// so it would reject the CRD as too costly.
 
-/// What the cluster should be.
+/// Desired state of the cluster. A rolling update restarts members one at a time, the leader last.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "kvorum.dev",
@@ -39,7 +37,7 @@ pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
     namespaced,
     shortname = "kvc",
     category = "kvorum",
-    doc = "A cluster of Kvorum members: an etcd-compatible key-value store, changed one member at a time.",
+    doc = "An etcd-compatible key-value cluster managed by the Kvorum operator.",
     derive = "PartialEq",
     status = "KvorumClusterStatus",
     scale(
@@ -47,101 +45,115 @@ pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
         status_replicas_path = ".status.replicas",
         label_selector_path = ".status.selector"
     ),
-    printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status", description = "Whether the cluster is as it should be"),
-    printcolumn(name = "Members", type_ = "string", json_path = ".status.readyMembers", description = "Members in health and in step, of those wanted"),
-    printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader", description = "The member that leads"),
-    printcolumn(name = "Version", type_ = "string", json_path = ".status.version", description = "The version that all members run"),
-    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "One word for where the cluster stands"),
-    printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason", description = "Why it is Ready, or not"),
+    printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status", description = "Whether the cluster is healthy and matches its spec"),
+    printcolumn(name = "Members", type_ = "string", json_path = ".status.readyMembers", description = "Healthy, in-sync voters out of the desired number"),
+    printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader", description = "Current Raft leader"),
+    printcolumn(name = "Version", type_ = "string", json_path = ".status.version", description = "etcd API version that all members report"),
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Summary of the cluster state"),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason", description = "Reason of the Ready condition"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Doing", type_ = "string", json_path = ".status.operation.step", description = "The step in progress", priority = 1),
-    printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterId", description = "Identity of the cluster", priority = 1),
+    printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterId", description = "Cluster ID in hexadecimal", priority = 1),
     validation = Rule::new("self.metadata.name.size() <= 40")
-        .message(Message::Expression("'metadata.name is %s, %d characters: must be at most 40, since members and Services are named after it'.format([self.metadata.name, self.metadata.name.size()])".into()))
+        .message(Message::Expression("'metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it'.format([self.metadata.name, self.metadata.name.size()])".into()))
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
-        .message(Message::Expression("'metadata.name is ' + self.metadata.name + ': must begin with a letter and hold only lower-case letters, digits and dashes, since it becomes a DNS label'".into()))
+        .message(Message::Expression("'metadata.name is ' + self.metadata.name + ': must be a DNS label (lowercase letters, digits and dashes, starting with a letter)'".into()))
         .reason(Reason::FieldValueInvalid),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KvorumClusterSpec {
-    /// How many voting members the cluster has. Odd numbers serve best: a fourth member lets no
-    /// further failure be survived. Live: members join or leave one at a time.
+    /// Number of voting members. Prefer an odd number: four members tolerate no more failures than three.
+    /// Defaults to 3. Changing it adds or removes members one at a time, without a rolling update.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 1, max = 9))]
     pub replicas: i32,
 
-    /// The image of the members. Empty: the one that the operator had when the cluster was formed
-    /// (`status.image`); a new operator restarts no member by itself. Rolling.
+    /// Container image of the members. Defaults to the operator's server image at the time the cluster was
+    /// created (`status.image`), so upgrading the operator does not restart members. Changing it triggers a
+    /// rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
 
-    /// Heartbeat and election timeout, for the network that the members share. Rolling.
+    /// Highest feature level the cluster may enable: 0 is Kvorum 0.1, and 1 is Kvorum 0.2. If unset, the
+    /// level rises as soon as all members support it. Set it to 0 before an upgrade to keep rollback to 0.1
+    /// possible. A raised level cannot be lowered. Changing it triggers a rolling update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1))]
+    pub feature_level: Option<i32>,
+
+    /// Raft heartbeat interval and election timeout. Tune them to the latency between members.
     #[serde(default)]
     pub timing: Timing,
 
-    /// Applied entries after which a member makes a checkpoint of its state and lets the log
-    /// before it go. Fewer mean less to replay at a start and more writing. Rolling.
+    /// Number of applied entries after which a member takes a snapshot and truncates its Raft log. Lower
+    /// values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling
+    /// update.
     #[serde(default = "default_snapshot_count")]
     #[schemars(range(min = 1, max = 100_000_000))]
     pub snapshot_count: i64,
 
-    /// How the history of keys is compacted without anybody asking. Rolling.
+    /// Automatic compaction of key history. Disabled by default.
     #[serde(default)]
     pub auto_compaction: AutoCompaction,
 
-    /// How often the members' data are compared. Rolling.
+    /// Periodic comparison of the members' data hashes. A member that differs from the majority is
+    /// quarantined and replaced like any failed member.
     #[serde(default)]
     pub corruption_check: CorruptionCheck,
 
-    /// Where the members keep their data.
+    /// Persistent storage. Each member has one PVC.
     #[serde(default)]
     pub storage: Storage,
 
-    /// When a member that has failed is replaced by a new one.
+    /// Automatic replacement of failed members. The new member gets a new name and PVC. The old PVC is
+    /// quarantined (see `storage.retention.quarantineHours`).
     #[serde(default)]
     pub replacement: Replacement,
 
-    /// What is done when so many disks are lost that no majority can come together again.
+    /// Disaster recovery after permanent quorum loss. The operator rebuilds the cluster from one surviving
+    /// member. It waits for unreachable members that could still restore quorum.
     #[serde(default)]
     pub recovery: Recovery,
 
-    /// Who may add, remove, promote and update members. `Managed`: the operator alone; the servers
-    /// refuse such calls by anybody else, and only then can the operator promise after the loss of a
-    /// majority that nothing is missing. `Open`: anybody, as with etcd; members that the operator did
-    /// not make are left alone. Rolling.
+    /// Who may add, remove, promote and update members. `Managed` (default) allows only the operator, which
+    /// is required for a `Lossless` recovery verdict. `Open` allows any client, as etcd does; the operator
+    /// leaves members it did not create alone. Changing it triggers a rolling update.
     #[serde(default)]
     pub membership: MembershipMode,
 
-    /// How the first members find each other. It matters until `status.clusterId` is set; from
-    /// then on members join through the cluster itself. Immutable.
+    /// How the initial members discover each other. Set exactly one method; defaults to `static`. Not used
+    /// once `status.clusterId` is set. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf")
-        .message(Message::Expression("'spec.bootstrap is %s: it cannot change after creation, since it only matters while the cluster forms; put back %s'.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? 'srv.domain ' + way.srv.domain : 'srv.own') : has(way.discovery) ? (has(way.discovery.url) ? 'discovery.url ' + way.discovery.url : has(way.discovery.etcd) ? 'discovery.etcd ' + way.discovery.etcd.token + ' at ' + way.discovery.etcd.endpoints.join(',') : 'discovery.service') : 'static'))".into()))
+        .message(Message::Expression("'spec.bootstrap is %s: the field is immutable; revert it to %s'.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? 'srv.domain ' + way.srv.domain : 'srv.own') : has(way.discovery) ? (has(way.discovery.url) ? 'discovery.url ' + way.discovery.url : has(way.discovery.etcd) ? 'discovery.etcd ' + way.discovery.etcd.token + ' at ' + way.discovery.etcd.endpoints.join(',') : 'discovery.service') : 'static'))".into()))
         .reason(Reason::FieldValueForbidden))]
     pub bootstrap: Bootstrap,
 
-    /// What the Pods of the members look like. Rolling, as a whole.
+    /// Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing it
+    /// triggers a rolling update.
     #[serde(default, skip_serializing_if = "PodSettings::is_default")]
     pub pod: PodSettings,
 
-    /// Stops the operator from changing anything; the members go on serving. Live.
+    /// Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not
+    /// restart Pods.
     #[serde(default)]
     pub paused: bool,
 
-    /// No member runs: all are stopped, the leader last, and their disks are kept. Set it to false
-    /// and they start again on them. Live.
+    /// Stops all members, the leader last, and keeps their PVCs. Set it back to false to start them again.
+    /// Defaults to false.
+    /// This is a full shutdown, not a rolling update.
     #[serde(default)]
     pub hibernate: bool,
 
-    /// The API server refuses to delete the cluster while this is true, where the policy of the
-    /// operator's chart is installed. Live.
+    /// Makes the API server reject deletion of this cluster. Requires the admission policy from the operator
+    /// chart. Defaults to false. Changing it does not restart Pods.
     #[serde(default)]
     pub deletion_protection: bool,
 }
 
-/// The two timings of consensus, as `--heartbeat-interval` and `--election-timeout`.
+/// Raft timing, passed as `--heartbeat-interval` and `--election-timeout`.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.electionTimeoutMs >= 5 * self.heartbeatIntervalMs")
@@ -149,38 +161,39 @@ pub struct KvorumClusterSpec {
     .reason(Reason::FieldValueInvalid)
     .field_path(".electionTimeoutMs"))]
 pub struct Timing {
-    /// `Fixed`: the members run with the two fields below. `Auto`: they begin with them, and the
-    /// operator sets others when these are too short for the round trips between the members, or twice
-    /// as long as suits: never under 100 and 1000 ms, at most once a day, and only while all members
-    /// are healthy. What it has set is in `status.timing` and holds from then on, whatever the two
-    /// fields say, until the mode is `Fixed` again. Live.
+    /// `Fixed` (default) uses `heartbeatIntervalMs` and `electionTimeoutMs`. `Auto` starts with them, then
+    /// adjusts them if they are too short for the measured round-trip time or twice as long as needed.
+    /// Adjustments happen at most once a day, require all members to be healthy, and never go below 100 and
+    /// 1000 ms. They appear in `status.timing` and override the spec until you return to `Fixed`. A rolling
+    /// update follows only if the effective values change.
     #[serde(default)]
     pub mode: TimingMode,
 
-    /// Milliseconds between two heartbeats of the leader: about the longest round trip between
-    /// two members. Rolling.
+    /// Interval between leader heartbeats, in milliseconds. Use about the longest round-trip time between
+    /// members. Defaults to 100. Changing it triggers a rolling update.
     #[serde(default = "default_heartbeat_interval_ms")]
     #[schemars(range(min = 1, max = 10_000))]
     pub heartbeat_interval_ms: i32,
 
-    /// Milliseconds without a heartbeat after which a member calls an election: about ten round
-    /// trips, at least five heartbeats, at most 50000. Rolling.
+    /// Time without a heartbeat before a follower starts an election, in milliseconds. Use about ten times
+    /// the round-trip time, and at least five heartbeat intervals. Defaults to 1000. Changing it triggers a
+    /// rolling update.
     #[serde(default = "default_election_timeout_ms")]
     #[schemars(range(min = 5, max = 50_000))]
     pub election_timeout_ms: i32,
 }
 
-/// Who sets heartbeat and election.
+/// Source of the Raft timing values.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimingMode {
-    /// The spec.
+    /// Use the values in the spec.
     #[default]
     Fixed,
-    /// The operator, by the round trips that the members measure.
+    /// Derive the values from measured round-trip times.
     Auto,
 }
 
-/// Compaction by the members themselves.
+/// Automatic compaction of key history.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.mode != 'Revision' || self.retention.matches('^[0-9]+$')")
@@ -188,18 +201,20 @@ pub enum TimingMode {
     .reason(Reason::FieldValueInvalid)
     .field_path(".retention"))]
 pub struct AutoCompaction {
-    /// `Periodic` keeps the history of a span of time, `Revision` a number of revisions. Rolling.
+    /// `Periodic` (default) retains history for a duration. `Revision` retains a number of revisions.
+    /// Changing it triggers a rolling update.
     #[serde(default)]
     pub mode: AutoCompactionMode,
 
-    /// What is kept: with `Periodic` a span such as `30m` or `8h`, or a number of hours; with
-    /// `Revision` a number of revisions. `0` keeps everything. Rolling.
+    /// History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For
+    /// `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a
+    /// rolling update.
     #[serde(default = "default_retention")]
     #[schemars(length(min = 1, max = 32), regex(pattern = r"^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$"))]
     pub retention: String,
 }
 
-/// What `spec.autoCompaction.retention` counts.
+/// Unit of `spec.autoCompaction.retention`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AutoCompactionMode {
     #[default]
@@ -207,78 +222,79 @@ pub enum AutoCompactionMode {
     Revision,
 }
 
-/// Comparisons of what the members hold at one revision. One whose data differ from what a majority
-/// holds takes no further part, and is replaced like any that has failed.
+/// Periodic comparison of the members' data hashes at one revision.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct CorruptionCheck {
-    /// Seconds between two comparisons, for which every member reads all of its data once. `0` never
-    /// compares. Rolling.
+    /// Interval between checks, in seconds. Each check reads all data on every member. 0 disables it.
+    /// Defaults to 14400 (4 hours). Changing it triggers a rolling update.
     #[serde(default = "default_corruption_check_seconds")]
     #[schemars(range(min = 0, max = 604_800))]
     pub interval_seconds: i32,
 }
 
-/// One disk for each member.
+/// Persistent storage of the members.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)")
-    .message(Message::Expression("'spec.storage.className is ' + (has(self.className) ? self.className : 'not set') + ': it cannot change after creation; put back ' + (has(oldSelf.className) ? oldSelf.className : 'no value')".into()))
+    .message(Message::Expression("'spec.storage.className is ' + (has(self.className) ? self.className : 'not set') + ': the field is immutable; revert it to ' + (has(oldSelf.className) ? oldSelf.className : 'no value')".into()))
     .reason(Reason::FieldValueForbidden)
     .field_path(".className"))]
 pub struct Storage {
-    /// The size of a member's disk, as a Kubernetes quantity such as `8Gi`. It may grow, never
-    /// shrink. Live where the storage class lets volumes grow, NewMembersOnly elsewhere.
+    /// Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi` and cannot be decreased. An increase
+    /// expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members.
+    /// Changing it does not trigger a rolling update.
     #[serde(default = "default_storage_size")]
     #[schemars(
         length(min = 1, max = 20),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$")
     )]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity(oldSelf)) >= 0")
-        .message(Message::Expression("'spec.storage.size is ' + self + ': a disk cannot shrink; it must be ' + oldSelf + ' or more'".into()))
+        .message(Message::Expression("'spec.storage.size is ' + self + ': volumes cannot shrink; use ' + oldSelf + ' or more'".into()))
         .reason(Reason::FieldValueInvalid),
         validation = Rule::new("quantity(self).isGreaterThan(quantity('0'))")
-        .message(Message::Expression("'spec.storage.size is ' + self + ': must be more than nothing, such as 8Gi'".into()))
+        .message(Message::Expression("'spec.storage.size is ' + self + ': must be greater than zero, such as 8Gi'".into()))
         .reason(Reason::FieldValueInvalid))]
     pub size: String,
 
-    /// The storage class of the disks; without it the default class of Kubernetes. Immutable.
+    /// StorageClass of the PVCs. Defaults to the Kubernetes default class. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
 
-    /// What becomes of disks that are no longer needed. Live.
+    /// Retention of PVCs that are no longer in use.
     #[serde(default)]
     pub retention: Retention,
 }
 
-/// Whether disks outlive their members.
+/// Retention of PVCs that are no longer in use.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// When the cluster is deleted: `Retain` keeps the disks, and a cluster created again under
-    /// the same name takes them over; `Delete` deletes them. Live.
+    /// What happens to the PVCs when you delete the cluster. `Retain` (default) keeps them, and a new cluster
+    /// with the same name adopts them. `Delete` deletes them. Changing it does not restart Pods.
     #[serde(default)]
     pub on_delete: RetentionPolicy,
 
-    /// When a member leaves because `replicas` became smaller: `Retain` keeps its disk, which no
-    /// later member uses; `Delete` deletes it. Live.
+    /// What happens to a member's PVC on scale-in. `Retain` (default) keeps it but never reuses it. `Delete`
+    /// deletes it. Changing it does not restart Pods.
     #[serde(default)]
     pub on_scale_in: RetentionPolicy,
 
-    /// Hours for which the disk of a member that was replaced or moved is kept; `status.quarantined` lists
-    /// them. None is deleted while a member does not serve. Live.
+    /// Hours to keep the PVC of a replaced or migrated member (see `status.quarantined`). None is deleted
+    /// while a member is unhealthy. Defaults to 168 (7 days). Changing it does not restart Pods.
     #[serde(default = "default_quarantine_hours")]
     #[schemars(range(min = 1, max = 8_760))]
     pub quarantine_hours: i32,
 
-    /// How many such disks are kept at most; of more the oldest goes. Live.
+    /// Maximum number of quarantined PVCs. The oldest is deleted first. Defaults to 8. Changing it does not
+    /// restart Pods.
     #[serde(default = "default_quarantine_max")]
     #[schemars(range(min = 1, max = 32))]
     pub quarantine_max: i32,
 }
 
-/// What happens to a disk.
+/// Whether to keep or delete a PVC.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RetentionPolicy {
     #[default]
@@ -286,35 +302,34 @@ pub enum RetentionPolicy {
     Delete,
 }
 
-/// Replacement of members that have failed: the failed one leaves, a new one with a new name and a
-/// new disk joins. The old disk is kept untouched, whatever `storage.retention` says.
+/// Automatic replacement of failed members.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Replacement {
-    /// Whether failed members are replaced without anybody asking. Live.
+    /// Whether to replace failed members automatically. Defaults to true. Changing it does not restart Pods.
     #[serde(default = "default_replacement_enabled")]
     pub enabled: bool,
 
-    /// Seconds after which a member has failed that the leader has no contact with. One whose disk
-    /// is gone, or that says its disk cannot be trusted, has failed at once. Live.
+    /// Seconds without contact with the leader before a member counts as failed. A member with a missing or
+    /// corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
     #[serde(default = "default_unhealthy_after_seconds")]
     #[schemars(range(min = 10, max = 86_400))]
     pub unhealthy_after_seconds: i32,
 
-    /// How many members are replaced within any hour at most: a fault that fells one after another
-    /// needs a person. Learners, which have no vote yet, are counted apart. Live.
+    /// Maximum number of replacements in any hour, to contain a recurring fault. Learners are counted
+    /// separately. Defaults to 3. Changing it does not restart Pods.
     #[serde(default = "default_max_per_hour")]
     #[schemars(range(min = 1, max = 16))]
     pub max_per_hour: i32,
 
-    /// What becomes of a member whose node is drained, when its disk can be used on that node only:
-    /// `Wait` has it wait for the node, unless it is a learner, `Migrate` brings a new member on another
-    /// node. A cordon alone moves nobody. Live.
+    /// What to do when a member with a node-local volume is drained. `Wait` (default) waits for the node,
+    /// unless the member is a learner. `Migrate` replaces the member on another node. Cordoning alone moves
+    /// no member. Changing it does not restart Pods.
     #[serde(default)]
     pub on_drain: OnDrain,
 }
 
-/// What becomes of a member whose node is drained.
+/// What to do when a member's node is drained.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnDrain {
     #[default]
@@ -322,41 +337,40 @@ pub enum OnDrain {
     Migrate,
 }
 
-/// The way back after a majority of the disks is lost: one member that is left begins the cluster anew
-/// with all that its log holds, and the others join it as new members. Members that are merely away
-/// are waited for; whoever is not known to be lost may come back.
+/// Disaster recovery after permanent quorum loss.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!has(self.source) || !has(self.treatAsLost) || !(self.source in self.treatAsLost)")
-    .message(Message::Expression("'spec.recovery.source is ' + self.source + ': it stands in spec.recovery.treatAsLost too; a member that is lost cannot be the source'".into()))
+    .message(Message::Expression("'spec.recovery.source is ' + self.source + ': must not also be listed in spec.recovery.treatAsLost'".into()))
     .reason(Reason::FieldValueInvalid)
     .field_path(".source"))]
 pub struct Recovery {
-    /// `Automatic` acts alone only when nothing that was acknowledged can be missing, and otherwise
-    /// waits as `Confirm` does: for the annotation `kvorum.dev/confirm-recovery` with the name of the
-    /// plan in `status.recovery`. `Manual` only reports. Live.
+    /// `Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise
+    /// behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to
+    /// `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.
     #[serde(default)]
     pub policy: RecoveryPolicy,
 
-    /// Seconds without a majority before members are judged. Live.
+    /// Seconds without quorum before the operator evaluates recovery. Defaults to 10. Changing it does not
+    /// restart Pods.
     #[serde(default = "default_detection_window_seconds")]
     #[schemars(range(min = 1, max = 86_400))]
     pub detection_window_seconds: i32,
 
-    /// Names of members that do not answer and of which a person knows that they do not come back.
-    /// They are stopped where they can be reached; their disks are kept. Live.
+    /// Names of unreachable members that you know will not return. Recovery stops them if possible and keeps
+    /// their PVCs. Empty by default. Changing it does not trigger a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
     pub treat_as_lost: Vec<String>,
 
-    /// The name of the member whose disk is to be begun anew with, of those that hold all that others
-    /// know to be committed; without it the one with the longest log. Live.
+    /// Member to rebuild the cluster from. Its log must contain every entry that the other survivors know is
+    /// committed. Defaults to the survivor with the longest log. Changing it does not restart Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub source: Option<String>,
 
-    /// How many recoveries are begun within any hour at most without a person; after that the next
-    /// waits as with `Confirm`. Live.
+    /// Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with
+    /// `Confirm`. Defaults to 1. Changing it does not restart Pods.
     #[serde(default = "default_max_automatic_per_hour")]
     #[schemars(range(min = 0, max = 16))]
     pub max_automatic_per_hour: i32,
@@ -370,7 +384,7 @@ pub enum MembershipMode {
     Open,
 }
 
-/// Who decides on a recovery.
+/// Whether a recovery needs approval.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecoveryPolicy {
     #[default]
@@ -379,46 +393,47 @@ pub enum RecoveryPolicy {
     Manual,
 }
 
-/// How the first members find each other: exactly one way.
+/// How the initial members discover each other. Exactly one method is set.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.static) || has(self.discovery) || has(self.srv)")
-    .message("spec.bootstrap names no way to form the cluster: must hold exactly one of static, discovery and srv, such as static: {}")
+    .message("spec.bootstrap is empty: set exactly one of static, discovery and srv, such as static: {}")
     .reason(Reason::FieldValueInvalid),
     validation = Rule::new("[has(self.static), has(self.discovery), has(self.srv)].filter(held, held).size() <= 1")
-    .message(Message::Expression("'spec.bootstrap holds' + (has(self.static) ? ' static' : '') + (has(self.discovery) ? ' discovery' : '') + (has(self.srv) ? ' srv' : '') + ': must hold exactly one of static, discovery and srv'".into()))
+    .message(Message::Expression("'spec.bootstrap sets' + (has(self.static) ? ' static' : '') + (has(self.discovery) ? ' discovery' : '') + (has(self.srv) ? ' srv' : '') + ': set exactly one of static, discovery and srv'".into()))
     .reason(Reason::FieldValueInvalid))]
 pub struct Bootstrap {
-    /// All first members start at once, each with the full list of all of them. Immutable.
+    /// Starts each initial member with the full member list. Set it to `{}`. Immutable.
     #[serde(rename = "static", default, skip_serializing_if = "Option::is_none")]
     pub static_list: Option<StaticBootstrap>,
 
-    /// The first members register at a discovery service under one token and find each other there.
-    /// Immutable.
+    /// Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and
+    /// `service`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discovery: Option<DiscoveryBootstrap>,
 
-    /// The first members find each other by DNS records of the service `_etcd-server._tcp`. Immutable.
+    /// Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly
+    /// `replicas` members. Set exactly one of `domain` and `own`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub srv: Option<SrvBootstrap>,
 }
 
-/// Formation from a fixed list, which the operator makes from `replicas`; it takes no settings.
+/// Bootstrap from a member list that the operator derives from `replicas`.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct StaticBootstrap {}
 
-/// Formation by a discovery service: exactly one.
+/// Bootstrap through a discovery service. Exactly one field is set.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.url) || has(self.etcd) || has(self.service)")
-    .message("spec.bootstrap.discovery names no service: must hold exactly one of url, etcd and service, such as service: {}")
+    .message("spec.bootstrap.discovery is empty: set exactly one of url, etcd and service, such as service: {}")
     .reason(Reason::FieldValueInvalid),
     validation = Rule::new("[has(self.url), has(self.etcd), has(self.service)].filter(held, held).size() <= 1")
-    .message(Message::Expression("'spec.bootstrap.discovery holds' + (has(self.url) ? ' url' : '') + (has(self.etcd) ? ' etcd' : '') + (has(self.service) ? ' service' : '') + ': must hold exactly one of url, etcd and service'".into()))
+    .message(Message::Expression("'spec.bootstrap.discovery sets' + (has(self.url) ? ' url' : '') + (has(self.etcd) ? ' etcd' : '') + (has(self.service) ? ' service' : '') + ': set exactly one of url, etcd and service'".into()))
     .reason(Reason::FieldValueInvalid))]
 pub struct DiscoveryBootstrap {
-    /// A token of a service that speaks etcd's v2 discovery, such as `http://10.0.0.9:8087/TOKEN`. Its
-    /// size must be `replicas`, and no other cluster may ever have used it. Immutable.
+    /// Token URL of an etcd v2 discovery service, such as `http://10.0.0.9:8087/TOKEN`. The token must be
+    /// unused and its size must equal `replicas`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self.matches('^https?://[^/?#]+/[^?#]*[^/?#]/?$')")
@@ -426,51 +441,50 @@ pub struct DiscoveryBootstrap {
         .reason(Reason::FieldValueInvalid))]
     pub url: Option<String>,
 
-    /// A token in the keys of an etcd or of another Kvorum (v3 discovery). Immutable.
+    /// Uses etcd v3 discovery through an existing etcd or Kvorum cluster. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<EtcdDiscovery>,
 
-    /// A service that the operator runs for this cluster until it has formed; it takes no settings.
-    /// Immutable.
+    /// Uses a discovery service that the operator runs until bootstrap completes. Set it to `{}`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<OwnDiscovery>,
 }
 
-/// A registry in the keys of an etcd or a Kvorum.
+/// Settings for etcd v3 discovery.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdDiscovery {
-    /// Where it serves clients, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`. Immutable.
+    /// Client endpoints of the discovery cluster, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`.
+    /// Immutable.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = Rule::new("!self.exists(endpoint, endpoint.startsWith('http:')) || !self.exists(endpoint, endpoint.startsWith('https:'))")
-        .message(Message::Expression("'spec.bootstrap.discovery.etcd.endpoints holds ' + self.filter(endpoint, endpoint.startsWith('http:'))[0] + ' beside ' + self.filter(endpoint, endpoint.startsWith('https:'))[0] + ': must be http:// or https:// all of them'".into()))
+        .message(Message::Expression("'spec.bootstrap.discovery.etcd.endpoints mixes ' + self.filter(endpoint, endpoint.startsWith('http:'))[0] + ' and ' + self.filter(endpoint, endpoint.startsWith('https:'))[0] + ': all endpoints must use the same scheme'".into()))
         .reason(Reason::FieldValueInvalid))]
     pub endpoints: Vec<String>,
 
-    /// The token; `/_etcd/registry/TOKEN/_config/size` there must hold `replicas`. Immutable.
+    /// Discovery token. The key `/_etcd/registry/TOKEN/_config/size` must equal `replicas`. Immutable.
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("!self.contains('/')")
-        .message(Message::Expression("'spec.bootstrap.discovery.etcd.token is ' + self + ': must hold no slash'".into()))
+        .message(Message::Expression("'spec.bootstrap.discovery.etcd.token is ' + self + ': must not contain a slash'".into()))
         .reason(Reason::FieldValueInvalid))]
     pub token: String,
 }
 
-/// A discovery service that the operator runs; it takes no settings.
+/// An operator-managed discovery service.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct OwnDiscovery {}
 
-/// Formation by DNS records: exactly one place of them. They must list `replicas` members, no more and
-/// no fewer.
+/// Bootstrap from DNS SRV records. Exactly one field is set.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.domain) || has(self.own)")
-    .message("spec.bootstrap.srv names no records: must hold exactly one of domain and own, such as own: {}")
+    .message("spec.bootstrap.srv is empty: set exactly one of domain and own, such as own: {}")
     .reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.domain) || !has(self.own)")
-    .message("spec.bootstrap.srv holds domain own: must hold exactly one of domain and own")
+    .message("spec.bootstrap.srv sets domain and own: set exactly one of domain and own")
     .reason(Reason::FieldValueInvalid))]
 pub struct SrvBootstrap {
-    /// A domain whose records `_etcd-server._tcp.DOMAIN` point at the members' peer ports. Immutable.
+    /// Domain whose `_etcd-server._tcp.DOMAIN` records point to the members' peer ports. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?([.][A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?)*$')")
@@ -478,82 +492,83 @@ pub struct SrvBootstrap {
         .reason(Reason::FieldValueInvalid))]
     pub domain: Option<String>,
 
-    /// The records of the operator's own: in Kubernetes those of the members' headless Service, on one
-    /// machine those of a name server that the operator runs; it takes no settings. Immutable.
+    /// Uses operator-managed records: the headless Service on Kubernetes, or a built-in DNS server in local
+    /// mode. Set it to `{}`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own: Option<OwnRecords>,
 }
 
-/// The operator's own records; they take no settings.
+/// Operator-managed DNS SRV records.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct OwnRecords {}
 
-/// The part of a Pod that users may shape. Only `env` and `extraArgs` have a meaning without
-/// Kubernetes.
+/// Settings for the member Pods.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct PodSettings {
-    /// Processor time and memory of a member. Rolling.
+    /// CPU and memory requests and limits of each member. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
-    /// Labels that a node must have to carry a member. Rolling.
+    /// Labels that a node must have to run a member. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub node_selector: BTreeMap<String, String>,
 
-    /// Taints of nodes that members tolerate. Rolling.
+    /// Node taints that the Pods tolerate. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub tolerations: Vec<Toleration>,
 
-    /// Which nodes members prefer, need or avoid. Rolling.
+    /// Scheduling affinity of the Pods. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 
-    /// How members are spread; without it, softly over nodes. Rolling.
+    /// How to spread the Pods. Defaults to a best-effort spread across nodes. Changing it triggers a rolling
+    /// update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
 
-    /// The priority class of the Pods. Rolling.
+    /// PriorityClass of the Pods. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
 
-    /// Further labels of the Pods; those of the operator win. Rolling.
+    /// Extra Pod labels. The operator's labels take precedence. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub labels: BTreeMap<String, String>,
 
-    /// Further annotations of the Pods; those of the operator win. Rolling.
+    /// Extra Pod annotations. The operator's annotations take precedence. Changing it triggers a rolling
+    /// update.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
 
-    /// The service account of the Pods; its token is never mounted. Rolling.
+    /// ServiceAccount of the Pods. Its token is never mounted. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// Secrets to pull the image with. Rolling.
+    /// Secrets for pulling the image. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
-    /// Further environment of the member's process. Rolling.
+    /// Extra environment variables for the server. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("!self.exists(variable, variable.name == 'ETCD_FORCE_NEW_CLUSTER')")
-        .message(Message::Expression("'spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: it would have every member that starts begin a cluster of its own; spec.recovery brings back a lost majority'".into()))
+        .message(Message::Expression("'spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: each member would start its own cluster; remove it and use spec.recovery after quorum loss'".into()))
         .reason(Reason::FieldValueInvalid))]
     pub env: Vec<EnvVar>,
 
-    /// Further arguments of the member's process, after those of the operator. Rolling.
+    /// Extra server arguments, appended after the operator's. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = Rule::new("!self.exists(argument, argument.matches('^--?force-new-cluster(=|$)'))")
-        .message(Message::Expression("'spec.pod.extraArgs holds --force-new-cluster: it would have every member that starts begin a cluster of its own; spec.recovery brings back a lost majority'".into()))
+        .message(Message::Expression("'spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'".into()))
         .reason(Reason::FieldValueInvalid))]
     pub extra_args: Vec<String>,
 }
@@ -615,6 +630,7 @@ impl Default for KvorumClusterSpec {
         Self {
             replicas: default_replicas(),
             image: None,
+            feature_level: None,
             timing: Timing::default(),
             snapshot_count: default_snapshot_count(),
             auto_compaction: AutoCompaction::default(),

@@ -1,7 +1,7 @@
 //! The CustomResourceDefinitions as objects and as YAML.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON, JSONSchemaProps,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
 };
 use kube::CustomResourceExt;
 
@@ -9,7 +9,7 @@ use super::KvorumCluster;
 
 /// All our CRDs, in the order of their names.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![with_status(KvorumCluster::crd())]
+    vec![patch_schema(KvorumCluster::crd())]
 }
 
 /// All our CRDs as one YAML stream.
@@ -25,24 +25,29 @@ pub fn crds_yaml() -> Result<String, serde_yaml::Error> {
     Ok(text)
 }
 
-/// A resource that the operator has not yet seen says so with `observedGeneration: -1`: without
-/// it, tools that wait for a rollout take a resource without status for a finished one.
-///
-/// And the status is one value, for only the operator writes it, and always as a whole: else the API
-/// server would keep book of who wrote which field of which condition (docs/decisions/0013). The
-/// derive has no attribute for either.
-fn with_status(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
-    for version in &mut crd.spec.versions {
-        if let Some(status) =
-            version.schema.as_mut().and_then(|s| s.open_api_v3_schema.as_mut()).and_then(status_of)
-        {
+/// Adds the schema settings that the derive macro has no attribute for.
+fn patch_schema(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+    let versions = crd.spec.versions.iter_mut();
+    for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
+        bound_int32(root);
+        if let Some(status) = root.properties.as_mut().and_then(|fields| fields.get_mut("status")) {
+            // Tools that wait for a rollout treat a resource without a status as finished.
             status.default = Some(JSON(serde_json::json!({ "observedGeneration": -1 })));
+            // The operator writes the whole status, so per-field ownership would only add cost.
             status.x_kubernetes_map_type = Some("atomic".to_owned());
         }
     }
     crd
 }
 
-fn status_of(root: &mut JSONSchemaProps) -> Option<&mut JSONSchemaProps> {
-    root.properties.as_mut()?.get_mut("status")
+/// Gives every int32 explicit bounds, because Kubernetes before 1.36 does not enforce the format.
+fn bound_int32(schema: &mut JSONSchemaProps) {
+    if schema.format.as_deref() == Some("int32") {
+        schema.minimum.get_or_insert(i32::MIN.into());
+        schema.maximum.get_or_insert(i32::MAX.into());
+    }
+    schema.properties.iter_mut().flat_map(|fields| fields.values_mut()).for_each(bound_int32);
+    if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
+        bound_int32(item);
+    }
 }

@@ -1,18 +1,17 @@
-//! The resources of `kvorum.dev`: what people write, what the operator answers.
-//! Types with their schema and its rules; no behaviour beyond accessors.
+//! The `kvorum.dev` API types, with their schema and validation rules.
 //!
-//! Every field says in its documentation how a change of it reaches a cluster that runs:
-//!
-//! - **Live**: at once, no member is touched.
-//! - **Rolling**: members are restarted one at a time, the leader last.
-//! - **NewMembersOnly**: members that join from now on have it.
-//! - **Immutable**: fixed when the cluster is created.
+//! Doc comments on fields become the CRD descriptions and docs/api-reference.md. A spec field states its
+//! purpose, unit and default, and whether changing it triggers a rolling update.
 
 mod cluster;
+mod condition;
 mod crds;
 mod status;
+#[cfg(test)]
+mod tests;
 
 pub use cluster::*;
+pub use condition::*;
 pub use crds::{crds, crds_yaml};
 pub use status::*;
 

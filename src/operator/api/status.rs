@@ -1,5 +1,8 @@
-//! `KvorumCluster`: what the operator answers. Nothing in it moves with the load of clients:
-//! positions, sizes and lags are metrics, so that a busy cluster writes no status.
+//! `KvorumCluster`: the observed state. Values that change with client load (log positions, sizes,
+//! lag) are metrics instead, so a busy cluster causes no status writes.
+//!
+//! A status from a later operator must parse after a rollback. Unknown enum values fall back to a
+//! conservative one, or their entry is skipped until the next reconcile rewrites it.
 
 #![expect(unreachable_pub, reason = "the schema derive repeats each type inside a function")]
 
@@ -9,179 +12,185 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// What the cluster is, as the operator last saw it.
+use super::Condition;
+
+/// Most recently observed state of the cluster. Only the operator writes it.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KvorumClusterStatus {
-    /// The generation of the spec that this status speaks of; -1 before the operator first looked.
+    /// Generation of the spec that this status describes; -1 before the first reconcile.
     #[serde(default)]
     pub observed_generation: i64,
 
-    /// One word for where the cluster stands, for people; programs read the conditions. One of
-    /// Pending, Forming, Running, Changing, Degraded, Unavailable, Refused, Halted, Paused, Hibernated, Deleting.
-    #[serde(default, deserialize_with = "known_one", skip_serializing_if = "Option::is_none")]
+    /// Summary of the cluster state, for display. Use the conditions in automation.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
 
-    /// Identity of the cluster in hex. Once it is set the cluster is formed, for ever.
+    /// Cluster ID in hexadecimal. Set when bootstrap completes and never changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub cluster_id: Option<String>,
 
-    /// Which life of the cluster this is: its recoveries so far, and the plan of the last one. Absent
-    /// for a cluster that was never recovered.
+    /// Recovery epoch: the number of recoveries and the ID of the last plan. Absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub epoch: Option<String>,
 
-    /// How far the first members are on their way to a cluster; absent once it is formed.
+    /// Bootstrap progress. Absent once bootstrap completes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding: Option<Founding>,
 
-    /// The members, in the order of their ordinals.
-    #[serde(default, deserialize_with = "known", skip_serializing_if = "Vec::is_empty")]
+    /// Members, sorted by ordinal.
+    #[serde(default, deserialize_with = "skip_unknown", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub members: Vec<MemberStatus>,
 
-    /// The name of the member that leads.
+    /// Name of the Raft leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub leader: Option<String>,
 
-    /// The version that the members run; empty while they differ.
+    /// etcd API version that the members report. Absent while they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub version: Option<String>,
 
-    /// The oldest release of Kvorum that all members have run together. No roll goes back behind it.
+    /// Oldest Kvorum release among the members. Rollback is limited by `featureLevel`, not by this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub kvorum_version: Option<String>,
 
-    /// The image of the members while `spec.image` names none: the one that the operator had when the cluster was formed.
+    /// Feature level of the cluster. At 0, members can roll back to Kvorum 0.1. Level 1 needs 0.2 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<i32>,
+
+    /// Image used while `spec.image` is unset: the operator's default when the cluster was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub image: Option<String>,
 
-    /// Voting members that the cluster has now; what `kubectl scale` and autoscalers read.
+    /// Current number of voting members, as reported by the scale subresource.
     #[serde(default)]
     pub replicas: i32,
 
-    /// Voting members in health and in step, of those wanted, such as `2/3`.
+    /// Healthy, in-sync voters out of the desired number, such as `2/3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub ready_members: Option<String>,
 
-    /// The label selector of the members' Pods.
+    /// Label selector of the member Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub selector: Option<String>,
 
-    /// The ordinal that the next new member gets; names are never used again.
+    /// Ordinal of the next new member. Member names are never reused.
     #[serde(default)]
     pub next_ordinal: i32,
 
-    /// What is asked for in the spec and is not yet everywhere.
+    /// Requested changes that have not reached every member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub pending_changes: Vec<PendingChange>,
 
-    /// What the operator is about now; absent when there is nothing to do.
-    #[serde(default, deserialize_with = "known_one", skip_serializing_if = "Option::is_none")]
+    /// Operation in progress. Absent when the operator is idle.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
 
-    /// The last operations, the newest first; the one in progress has no end yet.
-    #[serde(default, deserialize_with = "known", skip_serializing_if = "Vec::is_empty")]
+    /// Recent operations, newest first.
+    #[serde(default, deserialize_with = "skip_unknown", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]
     pub history: Vec<OperationRecord>,
 
-    /// In timing mode Auto, what the operator has set; absent while the spec's own values hold.
+    /// Raft timing chosen in `Auto` mode. Absent while the values in the spec apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timing: Option<TimingStatus>,
 
-    /// The members that failed and were replaced last, the newest at the end. Their disks are kept.
+    /// Recently replaced members, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub replaced: Vec<Replaced>,
 
-    /// What a recovery is decided on, the one in progress, and those that were.
+    /// Disaster recovery state and history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
 
-    /// Disks of members that were replaced, the oldest first.
+    /// Retained PVCs of replaced members, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub quarantined: Vec<Quarantined>,
 
-    /// Ready, Available, Progressing, Degraded, MembershipDrift, QuorumLost, Recovery and DataLost.
-    #[serde(default, deserialize_with = "known", skip_serializing_if = "Vec::is_empty")]
+    /// Standard Kubernetes conditions.
+    #[serde(default, deserialize_with = "skip_unknown", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 }
 
-/// Those that this release knows. One that a later release has written is left out: the others, and all other clusters in
-/// the same list, have to be read all the same.
-fn known<'de, D: Deserializer<'de>, T: DeserializeOwned>(told: D) -> Result<Vec<T>, D::Error> {
-    let all = Vec::<serde_json::Value>::deserialize(told)?;
-    Ok(all.into_iter().filter_map(|one| serde_json::from_value(one).ok()).collect())
+/// Deserializes a list, skipping entries that this release cannot parse.
+fn skip_unknown<'de, D: Deserializer<'de>, T: DeserializeOwned>(input: D) -> Result<Vec<T>, D::Error> {
+    let entries = Vec::<serde_json::Value>::deserialize(input)?;
+    Ok(entries.into_iter().filter_map(|entry| serde_json::from_value(entry).ok()).collect())
 }
 
-fn known_one<'de, D: Deserializer<'de>, T: DeserializeOwned>(told: D) -> Result<Option<T>, D::Error> {
-    let one = serde_json::Value::deserialize(told)?;
-    Ok(serde_json::from_value(one).ok())
+fn none_if_unknown<'de, D: Deserializer<'de>, T: DeserializeOwned>(input: D) -> Result<Option<T>, D::Error> {
+    Ok(serde_json::from_value(serde_json::Value::deserialize(input)?).ok())
 }
 
-/// Heartbeat and election as the operator set them by the round trips between the members.
+/// Keeps a member whose state is unknown, because the planner counts the voters in the status.
+fn starting_if_unknown<'de, D: Deserializer<'de>>(input: D) -> Result<MemberState, D::Error> {
+    Ok(none_if_unknown(input)?.unwrap_or(MemberState::Starting))
+}
+
+/// Raft timing that the operator derived from round-trip times.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct TimingStatus {
-    /// Milliseconds.
+    /// Heartbeat interval, in milliseconds.
     pub heartbeat_interval_ms: i32,
 
-    /// Milliseconds.
+    /// Election timeout, in milliseconds.
     pub election_timeout_ms: i32,
 
-    /// When they were decided on; they stay for a day at least.
+    /// When the values were chosen. They apply for at least a day.
     pub decided_at: Time,
 }
 
-/// The formation of a cluster, written down before anything is done by it.
+/// Bootstrap progress, recorded before the operator acts on it.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Founding {
-    /// How often it was begun. With a discovery service of the operator's own, a disk that is lost on the
-    /// way begins it again with a new token.
+    /// Bootstrap attempt number. With operator-managed discovery, losing a volume during bootstrap starts a
+    /// new attempt with a new token.
     #[serde(default)]
     pub attempt: i32,
 
-    /// The discovery token in use, or the domain of the DNS records.
+    /// Discovery token or DNS domain in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1280))]
     pub by: Option<String>,
 
-    /// The disks that were given leave to found the cluster. A disk that is wiped afterwards is another
-    /// one, and founds nothing by itself.
+    /// Bootstrap grants. A wiped volume gets a new ID, so it cannot bootstrap an empty cluster by accident.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub leave: Vec<Leave>,
 }
 
-/// Leave to found the cluster.
+/// A bootstrap grant for one data directory.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Leave {
-    /// The member whose disk it is.
+    /// Name of the member.
     #[schemars(length(min = 1, max = 253))]
     pub member: String,
 
-    /// The disk, by the name that the member shows.
+    /// ID of the member's data directory.
     #[schemars(length(max = 64))]
     pub disk: String,
 }
 
-/// One word for where a cluster stands.
+/// Summary of the cluster state.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Pending,
@@ -197,60 +206,60 @@ pub enum Phase {
     Deleting,
 }
 
-/// One member of the cluster.
+/// Observed state of one member.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberStatus {
-    /// The member's name; its Pod and its disk are named alike.
+    /// Name of the member, its Pod and its PVC.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 
-    /// The member's identity in hex, once it has one.
+    /// Member ID in hexadecimal, once assigned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub id: Option<String>,
 
-    /// `Voter`, `Learner`, or `Unlisted` for one that is not in the list of members (yet, or any
-    /// more).
+    /// Raft role. `Unlisted` means the member has not been added yet or was removed.
     pub role: MemberRole,
 
-    /// Whether it leads.
+    /// Whether the member is the leader.
     #[serde(default)]
     pub leader: bool,
 
-    /// `Healthy`: it serves, having heard from a majority. `Unhealthy`: it does not, and says so
-    /// or is known to be down. `Unknown`: it does not answer.
+    /// `Healthy`: serving and in contact with a quorum. `Unhealthy`: reports that it cannot serve, or is
+    /// known to be down. `Unknown`: not responding.
     pub health: MemberHealth,
 
-    /// `InStep`, `CatchingUp`, `Starting`, `Stopping`, or `Stopped`.
+    /// Lifecycle state. `InStep` means in sync with the leader.
+    #[serde(deserialize_with = "starting_if_unknown")]
     pub state: MemberState,
 
-    /// The version it runs.
+    /// etcd API version that the member reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub version: Option<String>,
 
-    /// The node it runs on.
+    /// Node that runs the Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub node: Option<String>,
 
-    /// Since when a leader has had no contact with it; absent while it has, while nobody leads, and while the
-    /// member could not come: it waits for a node, or ends again and again with settings that nobody serves with.
+    /// When the leader lost contact with the member. Absent if there is no leader, or if the member is
+    /// waiting for a node or crash-looping with settings that no healthy member uses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable_since: Option<Time>,
 
-    /// Since when it has not been seen to serve; absent while it does, and while the cluster hibernates.
+    /// When the member stopped serving. Absent while it is healthy or the cluster is hibernated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_since: Option<Time>,
 
-    /// Its disk.
+    /// Name of the member's PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub claim: Option<String>,
 }
 
-/// What a member is in the list of members.
+/// Raft role of a member.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberRole {
     Voter,
@@ -263,10 +272,11 @@ pub enum MemberRole {
 pub enum MemberHealth {
     Healthy,
     Unhealthy,
+    #[serde(other)]
     Unknown,
 }
 
-/// How far a member is.
+/// Lifecycle state of a member.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     InStep,
@@ -276,24 +286,24 @@ pub enum MemberState {
     Stopped,
 }
 
-/// What is asked for and has not reached every member.
+/// A requested change that has not reached every member.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingChange {
-    /// The field, such as `spec.timing.electionTimeoutMs`, or the annotation.
+    /// Changed field or annotation, such as `spec.timing.electionTimeoutMs`.
     #[schemars(length(max = 253))]
     pub field: String,
 
-    /// What it should be, as JSON.
+    /// Desired value, as JSON.
     #[schemars(length(max = 1024))]
     pub wanted: String,
 
-    /// The members that do not have it yet.
+    /// Members that do not have the change yet.
     #[serde(default)]
     #[schemars(length(max = 64), inner(length(max = 253)))]
     pub members: Vec<String>,
 
-    /// Why it does not reach them, where it will not without help; absent while it is on its way.
+    /// Why the change is blocked. Absent while it is progressing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub because: Option<String>,
@@ -303,285 +313,290 @@ pub struct PendingChange {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Replaced {
-    /// Its name, which its disk bears as well.
+    /// Name of the member and its PVC.
     #[schemars(length(max = 253))]
     pub member: String,
 
-    /// Why, in words.
+    /// Why the member was replaced.
     #[schemars(length(max = 1024))]
     pub because: String,
 
-    /// When it was taken off the list of members.
+    /// When the member was removed.
     pub at: Time,
 
-    /// It had no vote yet. `spec.replacement.maxPerHour` counts such members apart from the others.
+    /// Whether it was a learner. `spec.replacement.maxPerHour` counts learners separately.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub learner: bool,
 }
 
-/// What a recovery is decided on, the one in progress, and those that were.
+/// Disaster recovery state and history.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryStatus {
-    /// The members as the cluster listed them last while a majority served.
+    /// Last membership observed while the cluster had quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<RecordedMembership>,
 
-    /// Since when the servers of all members are known to refuse changes of the membership by anybody
-    /// but the operator; absent while somebody else may change it.
+    /// Time since which all members accept membership changes only from the operator. Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed_since: Option<Time>,
 
-    /// Since when no majority serves; absent while one does.
+    /// When quorum was lost. Absent while the cluster has quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
 
-    /// The plan, from the time it can be made until the cluster serves again.
+    /// Current recovery plan. Removed when the cluster serves again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<RecoveryPlan>,
 
-    /// Where the source of the last recovery stood. No later recovery goes back behind it.
+    /// Log position of the last recovery's source. Later recoveries never start from an earlier position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_position: Option<LogPosition>,
 
-    /// The last recoveries, the newest at the end.
+    /// Recent recoveries, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub history: Vec<Recovered>,
 }
 
-/// The members as the cluster listed them.
+/// Membership as reported by the cluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordedMembership {
-    /// The entry of the log with which they last changed.
+    /// Log index of the last membership change.
     pub index: i64,
 
-    /// Those that vote.
+    /// Voting members.
     #[schemars(length(max = 64))]
     pub voters: Vec<RecordedMember>,
 
-    /// Those that do not vote yet.
+    /// Non-voting members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub learners: Vec<RecordedMember>,
 
-    /// The operator has begun a change of it and not yet seen it end.
+    /// Whether the operator started a membership change that it has not seen complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changing: bool,
 
-    /// Before this was listed the servers had begun to refuse changes by anybody but the operator, and
-    /// nothing has ended that since.
+    /// Whether only the operator could have changed the membership since this record was taken.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub managed: bool,
 
-    /// The ordinal that the next new member was to get: who knows of later ones is newer than this.
+    /// Next member ordinal at the time of this record. Used to detect a stale record.
     #[serde(default)]
     pub next_ordinal: i32,
 
-    /// Members run without syncing what they write, or may do so.
+    /// Whether members may be running without fsync.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unsynced: bool,
 }
 
-/// A member by its name and its identity in hex.
+/// A member in the recorded membership.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordedMember {
-    /// Empty for one that never started and that the operator did not make.
+    /// Name of the member. Empty if it never started and the operator did not create it.
     #[schemars(length(max = 253))]
     pub name: String,
 
+    /// Member ID in hexadecimal.
     #[schemars(length(max = 16))]
     pub id: String,
 
-    /// What its disk is on: a copy put in its place is another one.
+    /// Identity of the backing volume. Used to detect a volume that was replaced by a copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub volume: Option<String>,
 }
 
-/// An entry of the log.
+/// Position of a Raft log entry.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "camelCase")]
 pub struct LogPosition {
+    /// Raft term.
     pub term: i64,
+    /// Raft log index.
     pub index: i64,
 }
 
-/// How the cluster is to begin anew. Nothing is done before it stands here.
+/// A plan to rebuild the cluster, recorded before the operator acts on it.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryPlan {
-    /// Its name: what the annotation `kvorum.dev/confirm-recovery` has to say. Another plan has
-    /// another name.
+    /// Plan ID. Set the annotation `kvorum.dev/confirm-recovery` to it to approve this exact plan.
     #[schemars(length(max = 40))]
     pub id: String,
 
-    /// The life of the cluster that begins with it.
+    /// Epoch that this recovery starts.
     #[schemars(length(max = 64))]
     pub epoch: String,
 
-    /// The member that the cluster begins anew with.
+    /// Member to rebuild the cluster from.
     #[schemars(length(max = 253))]
     pub source: String,
 
-    /// `Lossless`: nothing that was acknowledged can be missing. `LossPossible`: something may.
+    /// `Lossless`: all acknowledged writes survive. `LossPossible`: some may be lost.
     pub verdict: RecoveryVerdict,
 
-    /// Why something may be missing.
+    /// Reasons why writes may be lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 1024)))]
     pub why: Vec<String>,
 
-    /// The members whose disks are left, with what these hold.
+    /// Members with surviving volumes, and their log positions.
     #[schemars(length(max = 64))]
     pub survivors: Vec<RecoverySurvivor>,
 
-    /// The voters whose disks are lost or not known of.
+    /// Voters whose volumes are lost or unreachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 253)))]
     pub absent: Vec<String>,
 
-    /// What the cluster will not have, although a disk that is left has it. The disks are kept.
+    /// Data on surviving volumes that the recovery discards. The PVCs are kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 1024)))]
     pub given_up: Vec<String>,
 
-    /// Leave to begin anew, for the source's disk as it is, once.
+    /// Single-use recovery token, valid only for the current state of the source's data directory.
     #[schemars(length(max = 253))]
     pub token: String,
 
-    /// Absent while it may still be called off: since then it is carried out.
+    /// When execution started. Until then, the plan can still be canceled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun: Option<Time>,
 }
 
-/// Whether something that was acknowledged can be missing after a recovery.
+/// Whether a recovery can lose acknowledged writes.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryVerdict {
     Lossless,
-    /// Also what a later release calls by another word.
+    /// Unknown verdicts from later releases are also read as this.
     #[serde(other)]
     LossPossible,
 }
 
-/// A disk that is left, and what it holds.
+/// A surviving volume and its log position.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoverySurvivor {
+    /// Name of the member.
     #[schemars(length(max = 253))]
     pub member: String,
 
-    /// The last entry of its log.
+    /// Last entry in the member's log.
     pub last: LogPosition,
 
-    /// The last entry that it knows to be committed.
+    /// Last entry that the member knows is committed.
     pub committed: LogPosition,
 
-    /// `ok`, or what is wrong with it.
+    /// Result of the integrity check: `ok`, or a description of the corruption.
     #[schemars(length(max = 1024))]
     pub checksum: String,
 }
 
-/// A recovery that was begun.
+/// A started or completed recovery.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Recovered {
+    /// ID of the plan.
     #[schemars(length(max = 40))]
     pub plan: String,
 
+    /// Member that the cluster was rebuilt from.
     #[schemars(length(max = 253))]
     pub source: String,
 
+    /// Whether acknowledged writes may have been lost.
     pub verdict: RecoveryVerdict,
 
-    /// Nobody was asked.
+    /// Whether the recovery ran without manual approval.
     #[serde(default)]
     pub automatic: bool,
 
-    /// When the cluster began anew.
+    /// When the cluster was rebuilt.
     pub at: Time,
 
-    /// When it was whole again.
+    /// When the cluster was fully recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub whole_at: Option<Time>,
 }
 
-/// The disk of a member that was replaced.
+/// The retained PVC of a replaced member.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Quarantined {
-    /// The disk, named as its member was.
+    /// Name of the PVC and its former member.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 
-    /// What it holds, in words.
+    /// Description of the contents.
     #[schemars(length(max = 1024))]
     pub holds: String,
 
-    /// Since when its member counts as failed.
+    /// When the member was declared failed.
     pub since: Time,
 
-    /// When it goes; earlier when there are more than `storage.retention.quarantineMax`.
+    /// When the PVC will be deleted, unless `spec.storage.retention.quarantineMax` is exceeded first.
     pub until: Time,
 }
 
-/// What the operator is about.
+/// An operation in progress.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Operation {
-    /// `Form`, `ScaleOut`, `ScaleIn`, `Roll`, `Restore` (of a member that was gone), `Maintain`,
-    /// `Replace` (of a member that has failed or is to move), `Recover` (of the cluster, a majority of
-    /// its disks being lost), `Hibernate`, `Wake`, or `Delete`.
+    /// Type of operation. `Form` is bootstrap, `Roll` is a rolling update, `Restore` recreates a member's
+    /// Pod, `Maintain` updates owned resources, and `Recover` is disaster recovery.
     pub kind: OperationKind,
 
-    /// The member that it is about.
+    /// Affected member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub member: Option<String>,
 
-    /// The step in progress, in words.
+    /// Current step.
     #[schemars(length(max = 1024))]
     pub step: String,
 
-    /// Why that step, in words.
+    /// Why the step is needed.
     #[serde(default)]
     #[schemars(length(max = 1024))]
     pub reason: String,
 
-    /// What the step waits for, in words; absent when nothing holds it.
+    /// What the step is waiting for. Absent if it is not blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub waiting_on: Option<String>,
 
-    /// When this kind of operation began.
+    /// When the operation started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
 }
 
-/// An operation that was begun, and when it ended.
+/// A current or past operation.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationRecord {
+    /// Type of operation, as in `status.operation.kind`.
     pub kind: OperationKind,
 
-    /// The member that it began with.
+    /// First affected member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub member: Option<String>,
 
-    /// Why it was begun, in words.
+    /// Why the operation started.
     #[schemars(length(max = 1024))]
     pub reason: String,
 
+    /// When the operation started.
     pub began: Time,
 
-    /// When there was nothing left to do of it, or something else began; absent while it goes on.
+    /// When the operation completed or was superseded. Absent while it is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Time>,
 
-    /// How long it took, in seconds.
+    /// Duration, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<i64>,
 }
@@ -600,178 +615,4 @@ pub enum OperationKind {
     Hibernate,
     Wake,
     Delete,
-}
-
-/// One aspect of the cluster's state, in the shape of `metav1.Condition`.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct Condition {
-    /// `Ready` (all is as the spec says), `Available` (a majority serves), `Progressing` (the
-    /// operator changes something), `Degraded` (something needs attention), `MembershipDrift` (the
-    /// cluster has members that the operator did not make), `QuorumLost` (no majority serves),
-    /// `Recovery` (the cluster is brought back after so many disks were lost that no majority can
-    /// come together), or `DataLost` (no disk is left).
-    #[serde(rename = "type")]
-    pub kind: ConditionType,
-
-    /// Whether it holds; `Unknown` when the operator's view is too old to say.
-    pub status: ConditionStatus,
-
-    /// Why, in one word of a closed list.
-    pub reason: ConditionReason,
-
-    /// Why, in words.
-    #[schemars(length(max = 4096))]
-    pub message: String,
-
-    /// When `status` last changed.
-    pub last_transition_time: Time,
-
-    /// The generation of the spec that this speaks of.
-    #[serde(default)]
-    pub observed_generation: i64,
-}
-
-/// The conditions.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConditionType {
-    Ready,
-    Available,
-    Progressing,
-    Degraded,
-    MembershipDrift,
-    QuorumLost,
-    Recovery,
-    DataLost,
-    /// Members hold different data at one revision.
-    DataDiffers,
-    /// Clocks of members differ by more than a second.
-    ClockSkew,
-    /// Heartbeat or election are too short for the round trips between the members.
-    TimingMismatch,
-    /// `spec.replicas` is an even number.
-    EvenSize,
-}
-
-/// Whether a condition holds.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConditionStatus {
-    True,
-    False,
-    Unknown,
-}
-
-/// Why a condition is what it is. The list is closed; docs/concepts.md explains each.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ConditionReason {
-    /// All members serve and are what the spec says.
-    AsSpecified,
-    /// A majority of the voters serves.
-    QuorumHealthy,
-    /// Fewer than a majority of the voters serve.
-    QuorumLost,
-    /// The cluster has not formed yet.
-    NotFormed,
-    /// The first members start together.
-    Forming,
-    /// Members are being added.
-    ScalingOut,
-    /// Members are being removed.
-    ScalingIn,
-    /// Members are restarted one at a time with new settings.
-    Rolling,
-    /// The first member with new settings does not come back, and no other is restarted.
-    Halted,
-    /// A member came back with an older release than the cluster has run.
-    DowngradeRefused,
-    /// A member came back with a release that is too far ahead of the others'.
-    VersionSkew,
-    /// A member that was gone is being started again on its disk.
-    RestoringMember,
-    /// A member that has failed, or is to move, gives way to a new one.
-    Replacing,
-    /// Objects around the members are brought up to date.
-    Maintaining,
-    /// A step waits until it is safe.
-    WaitingForSafety,
-    /// Nothing is in progress.
-    Settled,
-    /// A member does not serve.
-    MemberUnhealthy,
-    /// A disk of the cluster is missing.
-    DiskMissing,
-    /// The space quota is used up, and all members refuse writes.
-    NoSpace,
-    /// The cluster has members that the operator did not make.
-    MembershipDrift,
-    /// The spec cannot be carried out as it stands.
-    InvalidSpec,
-    /// Disks of an earlier cluster are there and do not make up all of it.
-    ForeignDisks,
-    /// The discovery service does not know the token.
-    DiscoveryTokenUnknown,
-    /// Others have used the discovery token up.
-    DiscoveryTokenUsed,
-    /// The discovery token is for another number of members.
-    DiscoverySizeWrong,
-    /// The discovery service was away for too long.
-    DiscoveryAway,
-    /// The DNS records do not list the members.
-    RecordsIncomplete,
-    /// Two of the first members have one name.
-    DuplicateName,
-    /// A disk was lost while the cluster formed, and nothing tells whether it held data.
-    FoundingDiskLost,
-    /// The first members cannot come to a cluster for another reason.
-    FoundingRefused,
-    /// Too few disks are left of a cluster that was formed.
-    DataLost,
-    /// The operator leaves the cluster alone because the spec says so.
-    Paused,
-    /// The members are being stopped because the spec says so.
-    Hibernating,
-    /// No member runs because the spec says so.
-    Hibernated,
-    /// The members start again on their disks after they were stopped because the spec said so.
-    Waking,
-    /// The resource is being deleted.
-    Deleting,
-    /// The operator could not look for a while, or no member answers it.
-    StaleView,
-    /// No majority serves, and it is not long since.
-    Suspected,
-    /// Members that may have good disks are started again.
-    Reviving,
-    /// Nobody knows what became of members that could make up a majority with those that are left.
-    AwaitingUnknown,
-    /// The members that are left are made to hold still, so that their positions can be compared.
-    Holding,
-    /// A plan stands in the status and waits for a person.
-    AwaitingConfirmation,
-    /// A plan stands in the status, and the spec leaves it to people.
-    ManualOnly,
-    /// There is no plan that would be right.
-    RecoveryRefused,
-    /// Old members have to be known not to take part any more.
-    Fencing,
-    /// One member begins the cluster anew.
-    Rebuilding,
-    /// The cluster serves again, and new members join it.
-    Regrowing,
-    /// A member's data cannot be read as they were written, or are not what a majority holds.
-    MemberCorrupt,
-    /// Members hold different data, and no majority tells who is right.
-    NoMajority,
-    /// No two members' clocks are known to show different times.
-    ClocksAgree,
-    /// Clocks of members show different times.
-    ClocksDiffer,
-    /// Heartbeat and election are not known to be too short for the network.
-    TimingFits,
-    /// The heartbeat interval is shorter than a round trip.
-    HeartbeatTooShort,
-    /// The election timeout is shorter than ten round trips.
-    ElectionTooShort,
-    /// With one member less as many failures would be survived.
-    EvenSize,
 }

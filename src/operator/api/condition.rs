@@ -1,0 +1,203 @@
+//! Status conditions, their types and their reasons.
+
+#![expect(unreachable_pub, reason = "the schema derive repeats each type inside a function")]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One aspect of the cluster state, in the shape of `metav1.Condition`.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Condition {
+    /// `Ready` (healthy and matching the spec), `Available` (a quorum is serving), `Progressing` (an
+    /// operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator
+    /// did not create), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is
+    /// left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is
+    /// too short for the network), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the
+    /// desired feature level). Later releases may add types.
+    #[serde(rename = "type")]
+    #[schemars(with = "String", length(min = 1, max = 316))]
+    pub kind: ConditionType,
+
+    /// Status of the condition. `Unknown` if the operator's view is stale.
+    pub status: ConditionStatus,
+
+    /// Machine-readable reason in CamelCase. Later releases may add reasons.
+    #[schemars(with = "String", length(min = 1, max = 1024))]
+    pub reason: ConditionReason,
+
+    /// Human-readable explanation.
+    #[schemars(length(max = 4096))]
+    pub message: String,
+
+    /// When `status` last changed.
+    pub last_transition_time: Time,
+
+    /// Generation of the spec that this condition describes.
+    #[serde(default)]
+    pub observed_generation: i64,
+}
+
+/// The conditions.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConditionType {
+    Ready,
+    Available,
+    Progressing,
+    Degraded,
+    MembershipDrift,
+    QuorumLost,
+    Recovery,
+    DataLost,
+    /// Members hold different data at one revision.
+    DataDiffers,
+    /// Clocks of members differ by more than a second.
+    ClockSkew,
+    /// Heartbeat or election are too short for the round trips between the members.
+    TimingMismatch,
+    /// `spec.replicas` is an even number.
+    EvenSize,
+    /// The cluster has reached the desired feature level.
+    FeatureLevelReady,
+}
+
+/// Whether a condition holds.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConditionStatus {
+    True,
+    False,
+    Unknown,
+}
+
+/// Machine-readable reason of a condition. The CRD schema accepts any string.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ConditionReason {
+    /// All members are healthy and match the spec.
+    AsSpecified,
+    /// A majority of the voters serves.
+    QuorumHealthy,
+    /// Fewer than a majority of the voters serve.
+    QuorumLost,
+    /// Bootstrap has not completed.
+    NotFormed,
+    /// The initial members are bootstrapping.
+    Forming,
+    /// Members are being added.
+    ScalingOut,
+    /// Members are being removed.
+    ScalingIn,
+    /// A rolling update is in progress.
+    Rolling,
+    /// The rolling update stopped because the first updated member is unhealthy.
+    Halted,
+    /// A member's release is too old for the cluster.
+    DowngradeRefused,
+    /// A member's release is too far ahead of the others.
+    VersionSkew,
+    /// A member's Pod is being recreated on its existing PVC.
+    RestoringMember,
+    /// A failed or migrating member is being replaced.
+    Replacing,
+    /// Owned resources are being updated.
+    Maintaining,
+    /// A step waits until it is safe.
+    WaitingForSafety,
+    /// Nothing is in progress.
+    Settled,
+    /// A member does not serve.
+    MemberUnhealthy,
+    /// A PVC is missing.
+    DiskMissing,
+    /// The space quota is used up, and all members refuse writes.
+    NoSpace,
+    /// The cluster has members that the operator did not make.
+    MembershipDrift,
+    /// The spec is invalid.
+    InvalidSpec,
+    /// An incomplete set of PVCs from an earlier cluster exists.
+    ForeignDisks,
+    /// The discovery service does not know the token.
+    DiscoveryTokenUnknown,
+    /// Another cluster has used the discovery token.
+    DiscoveryTokenUsed,
+    /// The discovery token is for another number of members.
+    DiscoverySizeWrong,
+    /// The discovery service was unreachable for too long.
+    DiscoveryAway,
+    /// The DNS records do not list the members.
+    RecordsIncomplete,
+    /// Two initial members have the same name.
+    DuplicateName,
+    /// A volume that may have held data was lost during bootstrap.
+    FoundingDiskLost,
+    /// Bootstrap failed for another reason.
+    FoundingRefused,
+    /// Too few volumes of a bootstrapped cluster are left.
+    DataLost,
+    /// `spec.paused` is set.
+    Paused,
+    /// The members are being stopped because the spec says so.
+    Hibernating,
+    /// No member runs because the spec says so.
+    Hibernated,
+    /// Members are restarting after hibernation.
+    Waking,
+    /// The resource is being deleted.
+    Deleting,
+    /// The operator cannot observe the cluster, or no member responds.
+    StaleView,
+    /// Quorum is lost and the detection window has not elapsed.
+    Suspected,
+    /// Members whose volumes may be intact are being restarted.
+    Reviving,
+    /// Recovery is waiting for unreachable members that could restore quorum.
+    AwaitingUnknown,
+    /// Survivors run in inspect-only mode so that their logs can be compared.
+    Holding,
+    /// The recovery plan needs approval.
+    AwaitingConfirmation,
+    /// A recovery plan exists, but the policy is `Manual`.
+    ManualOnly,
+    /// No safe recovery plan exists.
+    RecoveryRefused,
+    /// Old members are being fenced off.
+    Fencing,
+    /// The cluster is being rebuilt from one member.
+    Rebuilding,
+    /// The cluster serves again, and new members join it.
+    Regrowing,
+    /// A member's data is corrupt or differs from the majority.
+    MemberCorrupt,
+    /// Data hashes differ and no majority agrees.
+    NoMajority,
+    /// No clock skew was detected.
+    ClocksAgree,
+    /// Clock skew was detected.
+    ClocksDiffer,
+    /// No timing mismatch was detected.
+    TimingFits,
+    /// The heartbeat interval is shorter than a round trip.
+    HeartbeatTooShort,
+    /// The election timeout is shorter than ten round trips.
+    ElectionTooShort,
+    /// The cluster would tolerate as many failures with one member fewer.
+    EvenSize,
+    /// The cluster is at the desired feature level.
+    FeatureLevelCurrent,
+    /// Raising the feature level is deferred, so rollback remains possible.
+    FeatureLevelDeferred,
+    /// The leader has not raised the feature level yet.
+    FeatureLevelPending,
+    /// Some members run a release that does not support the desired feature level.
+    MembersTooOld,
+    /// `spec.featureLevel` is below the cluster's level, which cannot be lowered.
+    FeatureLevelAlreadyRaised,
+}
+
+/// Returns the JSON schema of the reasons that this release writes, for the API reference.
+#[doc(hidden)]
+pub fn condition_reason_schema() -> serde_json::Value {
+    schemars::schema_for!(ConditionReason).to_value()
+}

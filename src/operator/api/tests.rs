@@ -1,0 +1,70 @@
+//! Forward compatibility of the status, and bounds in the schema.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+const TIME: &str = "2026-01-02T03:04:05Z";
+
+fn schema() -> Value {
+    json!(crds())[0]["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take()
+}
+
+#[test]
+fn unknown_enum_values_do_not_hide_the_rest_of_the_status() {
+    let condition = |kind, status, reason| json!({ "type": kind, "status": status, "reason": reason, "message": "", "lastTransitionTime": TIME });
+    let record = |kind| json!({ "kind": kind, "reason": "", "began": TIME });
+    let status = json!({
+        "clusterId": "c1", "featureLevel": 7, "phase": "Future", "futureField": {},
+        "operation": { "kind": "Future", "step": "" },
+        "history": [record("Future"), record("Roll")],
+        "conditions": [
+            condition("Ready", "True", "Future"),
+            condition("Future", "True", "AsSpecified"),
+            condition("Degraded", "Future", "AsSpecified"),
+            condition("Available", "True", "QuorumHealthy"),
+        ],
+        "recovery": { "plan": {
+            "id": "a", "epoch": "1-a", "source": "db-0", "verdict": "Future", "survivors": [], "token": "",
+        } },
+    });
+    let status: KvorumClusterStatus = serde_json::from_value(status).unwrap();
+    assert_eq!((status.cluster_id.as_deref(), status.feature_level), (Some("c1"), Some(7)));
+    assert_eq!((status.phase, status.operation), (None, None));
+    assert!(matches!(status.history[..], [OperationRecord { kind: OperationKind::Roll, .. }]));
+    assert!(matches!(status.conditions[..], [Condition { kind: ConditionType::Available, .. }]));
+    assert_eq!(status.recovery.unwrap().plan.unwrap().verdict, RecoveryVerdict::LossPossible);
+}
+
+#[test]
+fn a_voter_with_unknown_health_and_state_is_still_a_voter() {
+    let member = |role| json!({ "name": "db-0", "role": role, "health": "Future", "state": "Future" });
+    let status = json!({ "members": [member("Voter"), member("Future")] });
+    let status: KvorumClusterStatus = serde_json::from_value(status).unwrap();
+    let members: Vec<_> = status.members.iter().map(|m| (m.role, m.health, m.state)).collect();
+    assert_eq!(members, [(MemberRole::Voter, MemberHealth::Unknown, MemberState::Starting)]);
+}
+
+#[test]
+fn condition_types_and_reasons_are_open_strings() {
+    let condition = &schema()["properties"]["status"]["properties"]["conditions"]["items"]["properties"];
+    for field in ["type", "reason"] {
+        assert_eq!(condition[field]["type"], "string");
+        assert_eq!(condition[field].get("enum"), None);
+    }
+}
+
+#[test]
+fn every_int32_is_bounded() {
+    fn check(schema: &Value) -> usize {
+        if schema["format"] == "int32" {
+            assert!(schema["minimum"].as_f64().is_some_and(|min| min >= f64::from(i32::MIN)), "{schema}");
+            assert!(schema["maximum"].as_f64().is_some_and(|max| max <= f64::from(i32::MAX)), "{schema}");
+            return 1;
+        }
+        schema.as_object().map_or(0, |fields| fields.values().map(check).sum())
+    }
+    assert!(check(&schema()) > 20);
+    let level = &schema()["properties"]["spec"]["properties"]["featureLevel"];
+    assert_eq!((level["minimum"].as_f64(), level["maximum"].as_f64()), (Some(0.0), Some(1.0)));
+}
