@@ -14,7 +14,7 @@ use kvorum::telemetry::logs;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Runs clusters of Kvorum members from KvorumCluster documents.
+/// Manages etcd-compatible clusters described by KvorumCluster resources.
 #[derive(Parser)]
 #[command(name = "kvorum-operator", version)]
 struct Arguments {
@@ -24,19 +24,19 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one cluster on this machine, without Kubernetes, and follow the document as it is edited.
+    /// Run one cluster on this machine, without Kubernetes, and apply edits to its manifest.
     Local {
-        /// The KvorumCluster document.
+        /// Path to the KvorumCluster manifest.
         #[arg(short, long)]
         file: PathBuf,
-        /// Where state and data go; without it .kvorum/ and the document's name without its ending.
+        /// Directory for state and data. Defaults to .kvorum/NAME for the manifest NAME.yaml.
         #[arg(long)]
         dir: Option<PathBuf>,
-        /// The program of the members; without it the kvorum beside this program.
+        /// Path to the server binary. Defaults to kvorum in this program's directory.
         #[arg(long)]
         server_binary: Option<PathBuf>,
     },
-    /// Manage clusters on the Kubernetes that this runs in, or that the kubeconfig names.
+    /// Manage clusters on Kubernetes, using the kubeconfig or the in-cluster configuration.
     Run(Box<controller::Options>),
     /// Print the CustomResourceDefinitions as YAML.
     Crds,
@@ -89,7 +89,7 @@ fn arguments() -> Arguments {
 }
 
 fn server_beside() -> anyhow::Result<PathBuf> {
-    let here = std::env::current_exe().context("find this program")?;
+    let here = std::env::current_exe().context("locate the current executable")?;
     Ok(here.with_file_name("kvorum"))
 }
 

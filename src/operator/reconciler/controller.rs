@@ -9,6 +9,7 @@ mod health;
 mod metrics;
 mod options;
 mod requests;
+mod unreadable;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Service};
+use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::{self, ObjectRef, Store};
@@ -57,17 +59,20 @@ const PASS_EVERY_MIN: Duration = Duration::from_millis(100);
 /// Why the operator stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot tell how to reach Kubernetes")]
+    #[error("cannot load the Kubernetes client configuration")]
     Config(#[source] kube::Error),
     #[error("cannot serve metrics and health on {address}")]
     Listen { address: std::net::SocketAddr, source: std::io::Error },
     #[error("cannot use Lease {name} in namespace {namespace}")]
     Lease { name: String, namespace: String, source: Box<kube::Error> },
-    #[error("Lease {name} was lost: another replica may work now")]
+    #[error("lost leader election Lease {name}; another replica may take over")]
     LeaseLost { name: String },
     #[error("cannot set up metrics")]
     Metrics(#[source] prometheus::Error),
 }
+
+/// A cluster that may have failed to deserialize.
+type GuardedCluster = DeserializeGuard<KvorumCluster>;
 
 /// What all passes share.
 struct Context {
@@ -76,8 +81,8 @@ struct Context {
     recorder: Recorder,
     metrics: Metrics,
     tenure: Tenure,
-    reconcilers: Mutex<HashMap<ObjectRef<KvorumCluster>, Arc<Reconciler<Kubernetes>>>>,
-    failures: Mutex<HashMap<ObjectRef<KvorumCluster>, u32>>,
+    reconcilers: Mutex<HashMap<ObjectRef<GuardedCluster>, Arc<Reconciler<Kubernetes>>>>,
+    failures: Mutex<HashMap<ObjectRef<GuardedCluster>, u32>>,
     /// For each pass that may be under way at the same time. The controller's own limit would take those first that
     /// came last, and whoever came first would wait for as long as others have something to do.
     turns: Semaphore,
@@ -125,7 +130,7 @@ async fn work(
         source: Box::new(source),
     })?;
     readiness.set(true);
-    tracing::info!(lease = name, identity = options.identity, "standing by for the lease");
+    tracing::info!(lease = name, identity = options.identity, "waiting to acquire leader lease");
     tokio::select! {
         () = election.won() => {}
         () = stop.cancelled() => {
@@ -133,7 +138,7 @@ async fn work(
             return Ok(());
         }
     }
-    tracing::info!(lease = name, "lease won");
+    tracing::info!(lease = name, "acquired leader lease");
     readiness.set(false);
     let tenure = election.tenure();
     let lost = tokio::select! {
@@ -192,16 +197,18 @@ fn passes(
     context: Arc<Context>,
     namespace: Option<&str>,
     stop: CancellationToken,
-) -> (Store<KvorumCluster>, impl Stream<Item = ()> + use<>) {
+) -> (Store<GuardedCluster>, impl Stream<Item = ()> + use<>) {
     let server = &context.server.clone();
     let ending = context.clone();
     let everything = watcher::Config::default();
     // What people change, and not the status that each pass writes: that would call for the next one.
     let changed = predicates::generation.combine(predicates::annotations).combine(predicates::finalizers);
+    // Fixing an unreadable status does not change the generation.
+    let changed = changed.combine(|cluster: &GuardedCluster| Some(u64::from(cluster.0.is_ok())));
     let (store, writer) = reflector::store();
     let hearing = server.clone();
-    let clusters = watcher(server.api::<KvorumCluster>(namespace), everything)
-        .inspect_ok(move |event| hearing.heard(event))
+    let clusters = watcher(server.api::<GuardedCluster>(namespace), everything)
+        .inspect_ok(move |event| hearing.cache_cluster_event(event))
         .reflect(writer)
         .applied_objects();
     let controller =
@@ -234,12 +241,15 @@ fn passes(
 }
 
 /// Claims have no owner; their label says whose they are.
-fn cluster_of(claim: PersistentVolumeClaim) -> Option<ObjectRef<KvorumCluster>> {
+fn cluster_of(claim: PersistentVolumeClaim) -> Option<ObjectRef<GuardedCluster>> {
     let cluster = claim.labels().get(CLUSTER_LABEL)?;
     Some(ObjectRef::new(cluster).within(&claim.namespace()?))
 }
 
-async fn pass(cluster: Arc<KvorumCluster>, context: Arc<Context>) -> Result<Action, PlatformError> {
+async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Action, PlatformError> {
+    if let Err(invalid) = &cluster.0 {
+        return Ok(unreadable::report(&context, &cluster, &invalid.error).await);
+    }
     let called = Instant::now();
     let Ok(_turn) = context.turns.acquire().await else { return Ok(Action::await_change()) };
     let began = Instant::now();
@@ -276,7 +286,7 @@ fn again_after(wanted: Duration, acts: bool, queued: Duration) -> Duration {
 
 impl Context {
     /// The one that keeps the connections to this cluster's members.
-    fn reconciler(&self, cluster: &KvorumCluster) -> Arc<Reconciler<Kubernetes>> {
+    fn reconciler(&self, cluster: &GuardedCluster) -> Arc<Reconciler<Kubernetes>> {
         let mut all = self.reconcilers.lock();
         let kept = all.entry(ObjectRef::from_obj(cluster)).or_insert_with(|| {
             let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
@@ -287,7 +297,7 @@ impl Context {
         kept.clone()
     }
 
-    fn forget(&self, cluster: &ObjectRef<KvorumCluster>) {
+    fn forget(&self, cluster: &ObjectRef<GuardedCluster>) {
         self.reconcilers.lock().remove(cluster);
         self.failures.lock().remove(cluster);
         self.metrics.forget(cluster.namespace.as_deref().unwrap_or_default(), &cluster.name);
@@ -295,7 +305,7 @@ impl Context {
 }
 
 /// Waits longer with each failure in a row, and never as long as others that failed with it.
-fn after_failure(cluster: Arc<KvorumCluster>, error: &PlatformError, context: Arc<Context>) -> Action {
+fn after_failure(cluster: Arc<GuardedCluster>, error: &PlatformError, context: Arc<Context>) -> Action {
     let of = ObjectRef::from_obj(&*cluster);
     if is_gone(error) {
         context.forget(&of);
@@ -305,7 +315,7 @@ fn after_failure(cluster: Arc<KvorumCluster>, error: &PlatformError, context: Ar
         tracing::debug!(
             namespace = cluster.namespace(),
             name = cluster.name_any(),
-            "looked at while somebody wrote"
+            "write conflict; retrying reconcile"
         );
         return Action::requeue(PASS_EVERY_MIN);
     }
@@ -322,7 +332,7 @@ fn after_failure(cluster: Arc<KvorumCluster>, error: &PlatformError, context: Ar
         error = chain(error),
         failures,
         wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
-        "pass failed"
+        "reconcile failed"
     );
     Action::requeue(wait)
 }

@@ -17,7 +17,7 @@ pub enum Tenure {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the Lease was not renewed in time, and another operator may work now")]
+#[error("the leader election Lease was not renewed in time; another replica may take over")]
 struct Over;
 
 impl Tenure {
@@ -126,6 +126,6 @@ mod tests {
         assert_eq!(pass(held(), true).await, (1, Vec::new(), Some(step)));
         assert_eq!(pass(Tenure::Unbounded, true).await, (1, performed, None));
         let over = Tenure::over(Instant::now());
-        assert_eq!(pass(over, false).await, (0, Vec::new(), Some("act on what was seen".to_owned())));
+        assert_eq!(pass(over, false).await, (0, Vec::new(), Some("act on the observed state".to_owned())));
     }
 }

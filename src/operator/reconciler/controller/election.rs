@@ -93,7 +93,7 @@ impl Election {
     /// Gives the Lease back, so that the next one need not wait for its end.
     pub(super) async fn leave(mut self) {
         if let Err(error) = self.give_back().await {
-            tracing::warn!(error = chain(&error), "lease not given back");
+            tracing::warn!(error = chain(&error), "failed to release leader lease");
         }
     }
 
@@ -102,7 +102,11 @@ impl Election {
         let next = self.look_and_claim().await.unwrap_or_else(|error| {
             // Two that reach for it at the same time are no failure.
             if !matches!(&error, kube::Error::Api(status) if status.code == 409) {
-                tracing::warn!(lease = self.name, error = chain(&error), "cannot use the lease");
+                tracing::warn!(
+                    lease = self.name,
+                    error = chain(&error),
+                    "failed to acquire or renew leader lease"
+                );
             }
             Some(LOOK_EVERY)
         });

@@ -47,7 +47,7 @@ pub(super) async fn serve(
 async fn readyz(State(readiness): State<Readiness>) -> impl IntoResponse {
     match readiness.get() {
         true => (StatusCode::OK, "ok\n"),
-        false => (StatusCode::SERVICE_UNAVAILABLE, "not everything to watch is in view yet\n"),
+        false => (StatusCode::SERVICE_UNAVAILABLE, "watch caches are not synced yet\n"),
     }
 }
 

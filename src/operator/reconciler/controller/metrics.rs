@@ -69,77 +69,73 @@ impl Metrics {
         let metrics = Metrics {
             requests: counters(
                 "rest_client_requests_total",
-                "Calls to the API server by how they were answered",
+                "API server requests by status code",
                 &["code", "host", "method"],
             )?,
             request_seconds: histograms(
                 "rest_client_request_duration_seconds",
-                "Time until the API server began to answer",
+                "API server request latency until the response headers",
                 &["host", "verb"],
                 REQUEST_SECONDS,
             )?,
             steps: counters(
                 "kvorum_operator_steps_total",
-                "Steps that were performed, by kind",
+                "Reconcile steps performed, by kind",
                 &["step", "result"],
             )?,
             concurrency: gauges(
                 "controller_runtime_max_concurrent_reconciles",
-                "Passes that may be under way at the same time",
+                "Maximum number of concurrent reconciles",
                 &["controller"],
             )?,
             passes: counters(
                 "controller_runtime_reconcile_total",
-                "Passes by how they ended",
+                "Reconciles by result",
                 &["controller", "result"],
             )?,
             errors: counters(
                 "controller_runtime_reconcile_errors_total",
-                "Passes that failed",
+                "Failed reconciles",
                 &["controller"],
             )?,
             seconds: histograms(
                 "controller_runtime_reconcile_time_seconds",
-                "Time that a pass took",
+                "Reconcile duration in seconds",
                 &["controller"],
                 PASS_SECONDS,
             )?,
-            active: gauges("controller_runtime_active_workers", "Passes under way", &["controller"])?,
+            active: gauges("controller_runtime_active_workers", "Reconciles in progress", &["controller"])?,
             leader: gauges(
                 "leader_election_master_status",
-                "Whether this replica holds the Lease and may act",
+                "Whether this replica holds the leader election Lease",
                 &["name"],
             )?,
             lease_age: gauges(
                 "kvorum_operator_lease_age_seconds",
-                "Seconds since this replica saw the Lease change, which each renewal does",
+                "Seconds since this replica last observed a Lease renewal",
                 &["name"],
             )?,
             leases: Arc::default(),
             clusters: Arc::default(),
-            ready: gauges(
-                "kvorum_cluster_ready",
-                "Whether a cluster is as its spec says",
-                &["namespace", "name"],
-            )?,
+            ready: gauges("kvorum_cluster_ready", "Whether the cluster is Ready", &["namespace", "name"])?,
             conditions: gauges(
                 "kvorum_cluster_condition",
-                "What a condition of a cluster says: 1 for the status that it has",
+                "Cluster conditions; 1 for the current status of each",
                 &["namespace", "name", "condition", "status"],
             )?,
             members: gauges(
                 "kvorum_cluster_members",
-                "Members of a cluster",
+                "Number of cluster members",
                 &["namespace", "name", "role", "health"],
             )?,
             applied: gauges(
                 "kvorum_member_applied_index",
-                "The last entry of the log that a member has applied",
+                "Last Raft log index that the member has applied",
                 &["namespace", "name", "member"],
             )?,
             lag: gauges(
                 "kvorum_member_lag_entries",
-                "Entries that a member has yet to apply, of those that any member has",
+                "Log entries by which the member lags behind the most advanced member",
                 &["namespace", "name", "member"],
             )?,
             registry,
@@ -149,7 +145,7 @@ impl Metrics {
     }
 
     fn register(&self) -> Result<(), prometheus::Error> {
-        let build = gauges("kvorum_operator_build_info", "The version that runs", &["version"])?;
+        let build = gauges("kvorum_operator_build_info", "Operator version", &["version"])?;
         build.with_label_values(&[kvorum_core::types::KVORUM_VERSION]).set(1);
         self.registry.register(Box::new(build))?;
         self.registry.register(Box::new(self.requests.clone()))?;

@@ -82,8 +82,9 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let (counted, method, began) = (self.counted.clone(), request.method().clone(), Instant::now());
         let within = counted.within;
-        let answer = timeout(within, self.service.call(request))
-            .map(move |answer| answer.unwrap_or_else(|_| Err(format!("no answer within {within:?}").into())));
+        let answer = timeout(within, self.service.call(request)).map(move |answer| {
+            answer.unwrap_or_else(|_| Err(format!("request timed out after {within:?}").into()))
+        });
         let count = move |answer: Result<S::Response, S::Error>| {
             if let Some(date) = answer.as_ref().ok().and_then(|answer| answer.headers().get(DATE)) {
                 counted.clock.heard(date.as_bytes());
@@ -114,6 +115,6 @@ mod tests {
             within: Duration::ZERO,
         };
         let answer = counted.layer(silent).call(Request::new(Body::empty())).await;
-        assert_eq!(answer.expect_err("nobody answers").to_string(), "no answer within 0ns");
+        assert_eq!(answer.expect_err("nobody answers").to_string(), "request timed out after 0ns");
     }
 }

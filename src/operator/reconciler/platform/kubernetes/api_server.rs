@@ -18,6 +18,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::core::DeserializeGuard;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
@@ -65,6 +66,11 @@ pub trait Object:
     + Send
     + 'static
 {
+    /// Whether a list omits objects that fail to deserialize. This must stay false for Pods and PVCs,
+    /// because the planner would treat an omitted one as lost.
+    #[doc(hidden)]
+    const SKIP_UNREADABLE: bool = false;
+
     /// Which of them are of interest. There may be many Pods that are no members.
     fn ours() -> ListParams {
         ListParams::default().labels(CLUSTER_LABEL)
@@ -72,6 +78,8 @@ pub trait Object:
 }
 
 impl Object for KvorumCluster {
+    const SKIP_UNREADABLE: bool = true;
+
     fn ours() -> ListParams {
         ListParams::default()
     }
@@ -94,7 +102,10 @@ impl ApiServer {
     }
 
     /// The objects of one namespace, or of all.
-    pub fn api<K: Object>(&self, namespace: Option<&str>) -> Api<K> {
+    pub fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(
+        &self,
+        namespace: Option<&str>,
+    ) -> Api<K> {
         match namespace {
             Some(namespace) => Api::namespaced(self.client(), namespace),
             None => Api::all(self.client()),
@@ -110,6 +121,18 @@ impl ApiServer {
             Event::Init | Event::InitDone => {
                 self.kept::<K>().values_mut().for_each(|place| place.cache.doubt(Instant::now()));
             }
+        }
+    }
+
+    /// Applies a cluster watch event to the cache. An unreadable cluster forces a new list, which evicts
+    /// its last readable version.
+    pub(crate) fn cache_cluster_event(&self, event: &Event<DeserializeGuard<KvorumCluster>>) {
+        match event {
+            Event::Apply(guard) | Event::InitApply(guard) | Event::Delete(guard) => match &guard.0 {
+                Ok(cluster) => self.told(cluster, !matches!(event, Event::Delete(_))),
+                Err(_) => self.doubt::<KvorumCluster>(&guard.namespace().unwrap_or_default()),
+            },
+            Event::Init | Event::InitDone => self.heard::<KvorumCluster>(&Event::Init),
         }
     }
 
@@ -136,7 +159,7 @@ impl ApiServer {
         let found = self.look(namespace, is_it).await?;
         match found.into_iter().next() {
             Some(cluster) => Ok(cluster),
-            // In the API server's own words.
+            // It is deleted or unreadable. A direct read returns the exact error.
             None => Ok(self.api(Some(namespace)).get(name).await?),
         }
     }
@@ -179,9 +202,15 @@ impl ApiServer {
         let (server, namespace) = (self.clone(), namespace.to_owned());
         let ask = async move {
             let at = Instant::now();
-            let list = server.api::<K>(Some(&namespace)).list(&K::ours()).await?;
-            let version = list.metadata.resource_version.as_deref();
-            server.place::<K>(&namespace).cache.list(at, version, list.items);
+            let (metadata, items) = if K::SKIP_UNREADABLE {
+                let list = server.api::<DeserializeGuard<K>>(Some(&namespace)).list(&K::ours()).await?;
+                (list.metadata, list.items.into_iter().filter_map(|guard| guard.0.ok()).collect())
+            } else {
+                let list = server.api::<K>(Some(&namespace)).list(&K::ours()).await?;
+                (list.metadata, list.items)
+            };
+            let version = metadata.resource_version.as_deref();
+            server.place::<K>(&namespace).cache.list(at, version, items);
             Ok(())
         };
         ask.boxed()

@@ -253,7 +253,7 @@ fn what_cannot_be_seen_for_long_is_said_once_and_not_called_ready() {
     let told_after = |seconds| {
         clock.advance(Duration::from_secs(seconds));
         let failed = runtime.block_on(reconciler.pass()).expect_err("the mark cannot be read");
-        assert_eq!(failed.to_string(), "read the mark of claim db-1");
+        assert_eq!(failed.to_string(), "read annotations of PVC db-1");
         let writes = std::mem::take(&mut *api.writes.lock());
         writes
             .into_iter()
@@ -268,7 +268,7 @@ fn what_cannot_be_seen_for_long_is_said_once_and_not_called_ready() {
     assert_eq!((&ready["type"], &ready["status"]), (&json!("Ready"), &json!("Unknown")));
     let message = ready["message"].as_str().unwrap_or_default();
     assert!(
-        message.ends_with("annotation kvorum.dev/cluster-id is \"mine\": must be an identity in hex"),
+        message.ends_with("annotation kvorum.dev/cluster-id is \"mine\": must be a hexadecimal ID"),
         "{message}"
     );
     assert!(reconciler.is_blind());

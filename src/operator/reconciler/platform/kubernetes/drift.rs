@@ -40,8 +40,8 @@ impl fmt::Display for Drift {
             Self::Finalizer { .. } => f.write_str("the finalizer"),
             Self::Service(service) => write!(f, "Service {}", service.name_any()),
             Self::Budget(budget) => write!(f, "PodDisruptionBudget {}", budget.name_any()),
-            Self::Role { member, role } => write!(f, "{member} as {role}"),
-            Self::Mark { member, .. } => write!(f, "the mark of claim {member}"),
+            Self::Role { member, role } => write!(f, "role label of Pod {member} to {role}"),
+            Self::Mark { member, .. } => write!(f, "annotations of PVC {member}"),
             Self::Size { member, size } => f.write_str(&growing(&member.to_string(), size)),
         }
     }

@@ -171,7 +171,12 @@ impl Kubernetes {
             && !self.said_hidden.swap(true, Ordering::Relaxed)
         {
             let (namespace, name) = (&self.namespace, &self.name);
-            tracing::warn!(namespace, name, why, "no member leaves a drained or lost node and no disk grows");
+            tracing::warn!(
+                namespace,
+                name,
+                reason = why,
+                "node drain detection, node loss detection and volume expansion are disabled"
+            );
         }
     }
 }
@@ -179,9 +184,9 @@ impl Kubernetes {
 /// What we may not see is not absent.
 fn hidden_or_failed<T>(doing: &str, error: kube::Error) -> Result<Seen<T>, PlatformError> {
     match error {
-        kube::Error::Api(status) if status.code == 403 => {
-            Ok(Seen::Hidden(format!("the operator may not {doing}; the chart grants it with rbac.nodes")))
-        }
+        kube::Error::Api(status) if status.code == 403 => Ok(Seen::Hidden(format!(
+            "the operator lacks permission to {doing}; set rbac.nodes=true in the chart"
+        ))),
         error => Err(failed(doing, error)),
     }
 }
@@ -304,7 +309,7 @@ fn is_smaller(claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
 
 /// What is asked for where a claim is to have this size.
 pub(super) fn growing(claim: &str, size: &str) -> String {
-    format!("the size of claim {claim}, {size}")
+    format!("size of PVC {claim} to {size}")
 }
 
 /// How this claim comes to the size of the spec; `None` when it has it.
@@ -320,21 +325,19 @@ pub(super) fn growth(
         return Some(Growth::Refused(why.clone()));
     }
     if held(claim).is_none() {
-        return Some(Growth::Refused("the claim has no volume yet, and can grow when it has one".to_owned()));
+        return Some(Growth::Refused("the PVC cannot be expanded until it is bound".to_owned()));
     }
     if let Some(why) = failed_to_grow(claim).filter(|_| !asks_for_less(claim, spec)) {
         return Some(Growth::Refused(why));
     }
     let Some(class) = class_of(claim) else {
-        return Some(Growth::Refused(
-            "the claim has no storage class, so nobody can make it grow".to_owned(),
-        ));
+        return Some(Growth::Refused("the PVC cannot be expanded because it has no StorageClass".to_owned()));
     };
     let grows = ground.classes.get(class).is_some_and(|class| class.allow_volume_expansion == Some(true));
     match &ground.hidden {
         Some(why) if !ground.classes.contains_key(class) => Some(Growth::Refused(why.clone())),
         _ if grows => Some(Growth::Growing),
-        _ => Some(Growth::Refused(format!("storage class {class} does not let volumes grow"))),
+        _ => Some(Growth::Refused(format!("StorageClass {class} does not allow volume expansion"))),
     }
 }
 

@@ -94,7 +94,7 @@ fn a_claim_grows_where_its_class_allows_it() {
     assert!(is_to_ask(&ground(true), &claim("1Gi", "1Gi"), &spec));
     assert_eq!(growth(&ground(true), &claim("2Gi", "1Gi"), &spec), Some(Growth::Growing));
     assert!(!is_to_ask(&ground(true), &claim("2Gi", "1Gi"), &spec), "it was asked already");
-    let refused = Growth::Refused("storage class fast does not let volumes grow".to_owned());
+    let refused = Growth::Refused("StorageClass fast does not allow volume expansion".to_owned());
     assert_eq!(growth(&ground(false), &claim("1Gi", "1Gi"), &spec), Some(refused));
     let failing = |asked: &str| {
         let mut claim = claim(asked, "1Gi");
@@ -109,7 +109,7 @@ fn a_claim_grows_where_its_class_allows_it() {
     assert_eq!(growth(&hidden, &claim("1Gi", "1Gi"), &spec), Some(refused));
     assert!(!is_to_ask(&hidden, &claim("1Gi", "1Gi"), &spec));
     let over = Ground {
-        refused: [("the size of claim db-0, 2Gi".to_owned(), "exceeded quota".to_owned())].into(),
+        refused: [("size of PVC db-0 to 2Gi".to_owned(), "exceeded quota".to_owned())].into(),
         ..ground(true)
     };
     assert_eq!(

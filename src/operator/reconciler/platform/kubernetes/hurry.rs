@@ -46,8 +46,12 @@ impl Kubernetes {
                 Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {}
                 // It is tried again without us, only later.
                 Err(error) => {
-                    let error = failed(format!("hurry Pod {name}"), error);
-                    tracing::warn!(namespace = self.namespace, error = chain(&error), "a Pod may start late");
+                    let error = failed(format!("request kubelet resync of Pod {name}"), error);
+                    tracing::warn!(
+                        namespace = self.namespace,
+                        error = chain(&error),
+                        "Pod startup may be delayed"
+                    );
                 }
             }
         }

@@ -23,6 +23,7 @@ use kube::Api;
 use kube::runtime::events::Recorder;
 
 pub use self::api_server::{ApiServer, Object};
+pub(crate) use self::publish::kube_event;
 use self::refusals::Refusals;
 pub use self::server_clock::ServerClock;
 use super::{Platform, PlatformError, Report};

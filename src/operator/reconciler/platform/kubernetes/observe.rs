@@ -45,9 +45,9 @@ impl Kubernetes {
         let (cluster, pods, claims, services, budgets) = tokio::try_join!(
             self.cluster(),
             self.list("list Pods"),
-            self.list("list claims"),
+            self.list("list PVCs"),
             self.list("list Services"),
-            self.list("list disruption budgets"),
+            self.list("list PodDisruptionBudgets"),
         )?;
         // It has no label of the cluster, for the members' Services would take it for one.
         let discovery = match cluster.spec.bootstrap.discovery.as_ref().and_then(|way| way.service.as_ref()) {
@@ -150,8 +150,9 @@ fn registry(found: &Found) -> Registry {
 }
 
 fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Result<Disk, PlatformError> {
-    let mark = mark_of(claim.annotations())
-        .map_err(|error| PlatformError::new(format!("read the mark of claim {}", claim.name_any()), error))?;
+    let mark = mark_of(claim.annotations()).map_err(|error| {
+        PlatformError::new(format!("read annotations of PVC {}", claim.name_any()), error)
+    })?;
     // Its volume was deleted or taken away, and Kubernetes binds it to no other.
     let is_lost = claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Lost");
     let state = match claim.metadata.deletion_timestamp.is_some() {
@@ -244,7 +245,7 @@ pub(super) fn belongs_to(pod: &Pod, owner: &str) -> bool {
 
 fn running(container: Option<&ContainerStatus>) -> ProcessState {
     let Some(state) = container.and_then(|container| container.state.as_ref()) else {
-        return ProcessState::Starting { detail: "its container has no state yet".to_owned() };
+        return ProcessState::Starting { detail: "the container has no status yet".to_owned() };
     };
     if let Some(ended) = &state.terminated {
         return ProcessState::Failing { detail: ended_with(ended) };
@@ -276,9 +277,9 @@ fn starting(status: &PodStatus, container: Option<&ContainerStatus>) -> ProcessS
     match waiting(container) {
         Some((reason, detail)) if HOPELESS.contains(&reason) => ProcessState::Failing { detail },
         Some((_, detail)) => ProcessState::Starting { detail },
-        None => {
-            ProcessState::Starting { detail: unscheduled(status).unwrap_or("it has no node yet".to_owned()) }
-        }
+        None => ProcessState::Starting {
+            detail: unscheduled(status).unwrap_or("the Pod is not scheduled yet".to_owned()),
+        },
     }
 }
 
@@ -310,11 +311,11 @@ fn ending(status: &PodStatus, container: Option<&ContainerStatus>) -> String {
     let ended = container.and_then(|container| container.state.as_ref()?.terminated.as_ref());
     match ended {
         Some(ended) => ended_with(ended),
-        None => "its Pod ended".to_owned(),
+        None => "the Pod terminated".to_owned(),
     }
 }
 
 fn ended_with(ended: &ContainerStateTerminated) -> String {
     let words = ended.message.as_deref().map(last_words).unwrap_or_default();
-    format!("its container ended with exit code {}{words}", ended.exit_code)
+    format!("the container exited with code {}{words}", ended.exit_code)
 }

@@ -23,7 +23,7 @@ use crate::validate::{Validated, bytes};
 
 /// An object of ours stands under a name that somebody else took.
 #[derive(Debug, thiserror::Error)]
-#[error("{object} is there and was not made for this cluster: delete or rename it")]
+#[error("{object} already exists and does not belong to this cluster; delete or rename it")]
 struct Taken {
     object: String,
 }
@@ -95,7 +95,12 @@ impl Kubernetes {
         match (self.bring_up(found, drift).await, refusals) {
             (Err(error), Some(refusals)) if is_refusal(&error) => {
                 let why = error.source.to_string();
-                tracing::warn!(namespace = self.namespace, asked, why, "it stays as it is");
+                tracing::warn!(
+                    namespace = self.namespace,
+                    resource = asked,
+                    error = why,
+                    "API server rejected update of owned resource"
+                );
                 refusals.note(asked, why);
                 Ok(())
             }
@@ -119,8 +124,8 @@ impl Kubernetes {
     }
 
     async fn bring_up(&self, found: &Found, drift: Drift) -> Result<(), PlatformError> {
-        let doing = format!("bring up to date: {drift}");
-        tracing::info!(namespace = self.namespace, name = self.name, "{doing}");
+        let doing = format!("update {drift}");
+        tracing::info!(namespace = self.namespace, name = self.name, resource = %drift, "updating owned resource");
         match drift {
             Drift::Finalizer { wanted } => self.set_finalizer(found.cluster.uid(), wanted).await,
             Drift::Service(service) => {
@@ -160,11 +165,11 @@ impl Kubernetes {
             None => {
                 let claim = build::claim(validated, member, &launch.mark);
                 let ours = |held: &PersistentVolumeClaim| held.annotations() == claim.annotations();
-                self.create(&claim, format!("claim {member}"), ours).await?;
+                self.create(&claim, format!("PVC {member}"), ours).await?;
             }
         }
         if let Some(ended) = found.pods.get(member) {
-            self.delete(ended, format!("clear Pod {member} away")).await?;
+            self.delete(ended, format!("delete terminated Pod {member}")).await?;
         }
         // The disk that is there may be smaller than the one that is wanted.
         let held = found.claims.get(member).and_then(size);
@@ -184,7 +189,7 @@ impl Kubernetes {
         size: usize,
     ) -> Result<(), PlatformError> {
         let service = build::discovery_service(validated);
-        let doing = "make the Service of the discovery service".to_owned();
+        let doing = "create the discovery Service".to_owned();
         let is_there = found.services.contains_key(&service.name_any());
         self.surround(&service, is_there, doing).await?;
         let pod = build::discovery_pod(validated, token, size, &self.image_of(&found.cluster));
@@ -195,12 +200,10 @@ impl Kubernetes {
 
     async fn end_discovery(&self, validated: &Validated, found: &Found) -> Result<(), PlatformError> {
         if let Some(pod) = &found.discovery {
-            self.delete(pod, "delete the Pod of the discovery service".to_owned()).await?;
+            self.delete(pod, "delete the discovery Pod".to_owned()).await?;
         }
         match found.services.get(&discovery_name(&validated.name)) {
-            Some(service) => {
-                self.delete(service, "delete the Service of the discovery service".to_owned()).await
-            }
+            Some(service) => self.delete(service, "delete the discovery Service".to_owned()).await,
             None => Ok(()),
         }
     }
@@ -216,7 +219,7 @@ impl Kubernetes {
             "resourceVersion": claim.resource_version(),
             "annotations": every_annotation_of(mark),
         } });
-        let doing = format!("mark claim {member}");
+        let doing = format!("annotate PVC {member}");
         self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
     }
 
@@ -229,7 +232,7 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let Some(claim) = found.claims.get(member) else { return Ok(()) };
         if policy == RetentionPolicy::Delete {
-            return self.delete(claim, format!("delete claim {member}")).await;
+            return self.delete(claim, format!("delete PVC {member}")).await;
         }
         let mark = observed.disks.get(member).and_then(|disk| disk.mark.clone());
         let mark = mark.unwrap_or_else(|| DiskMark {
@@ -268,7 +271,7 @@ impl Kubernetes {
             let mark = observed.disks.get(*member).and_then(|disk| disk.mark.as_ref());
             mark.is_some_and(|mark| mark.owner == observed.cluster.uid)
         });
-        let deletions = ours.map(|(member, claim)| self.delete(claim, format!("delete claim {member}")));
+        let deletions = ours.map(|(member, claim)| self.delete(claim, format!("delete PVC {member}")));
         try_join_all(deletions).await.map(drop)
     }
 
@@ -319,9 +322,10 @@ impl Kubernetes {
             return self.apply::<K>(&name, object, doing).await;
         }
         match self.server.make(&self.namespace, &name, object).await {
-            Err(kube::Error::Api(status)) if status.is_conflict() => {
-                Err(PlatformError::new("make it", Taken { object: format!("{} {name}", K::kind(&())) }))
-            }
+            Err(kube::Error::Api(status)) if status.is_conflict() => Err(PlatformError::new(
+                format!("create {}", K::kind(&())),
+                Taken { object: format!("{} {name}", K::kind(&())) },
+            )),
             answer => answer.map_err(|error| failed(doing, error)),
         }
     }
@@ -382,14 +386,17 @@ impl Kubernetes {
                 let held = self.api::<K>().get_opt(&object.name_any()).await;
                 match held.map_err(|error| failed(format!("read {what}"), error))? {
                     Some(held) if !ours(&held) => {
-                        return Err(PlatformError::new("make it", Taken { object: what }));
+                        return Err(PlatformError::new(
+                            format!("create {}", K::kind(&())),
+                            Taken { object: what },
+                        ));
                     }
                     _ => return Ok(()),
                 }
             }
             Err(error) => error,
         };
-        Err(failed(format!("make {what}"), error))
+        Err(failed(format!("create {what}"), error))
     }
 
     /// Deletes this very object, and no later one of the same name. Never by force.

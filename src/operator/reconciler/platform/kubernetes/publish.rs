@@ -36,17 +36,18 @@ pub(super) async fn make_known(
         place.server.replace_status(&told).await.map_err(|error| failed("write the status", error))?;
     }
     if let Some(event) = &report.event {
-        let sent = place.recorder.publish(&record(event), &cluster.object_ref(&())).await;
+        let sent = place.recorder.publish(&kube_event(event), &cluster.object_ref(&())).await;
         // History is for people; the cluster does not wait for it.
         if let Err(error) = sent {
             let error = failed("record an event", error);
-            tracing::warn!(error = chain(&error), reason = event.reason, "event not recorded");
+            tracing::warn!(error = chain(&error), reason = event.reason, "failed to record event");
         }
     }
     Ok(())
 }
 
-fn record(event: &platform::Event) -> Event {
+/// Converts a planner event to a Kubernetes event, truncating its note.
+pub(crate) fn kube_event(event: &platform::Event) -> Event {
     let mut note = event.note.clone();
     while note.len() > NOTE_BYTES_MAX {
         note.pop();

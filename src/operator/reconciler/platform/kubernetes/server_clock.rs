@@ -65,7 +65,7 @@ impl State {
         let has_slept = is_same(theirs, ours) && self.has_ours_leapt(ours, now);
         if held.is_none() || has_slept || now.saturating_duration_since(since) >= FOLLOWED_AFTER {
             if let Some(held) = held {
-                tracing::warn!(was = %held, is = %right, "the API server has another time than before, and that counts");
+                tracing::warn!(expected = %held, actual = %right, "API server clock jumped; using its new time");
             }
             *self = State { set: Some((right, ours, now)), apart_since: None };
         }

@@ -127,16 +127,16 @@ fn each_difference_is_named() {
         ("the finalizer", |found, _| found.cluster.metadata.finalizers = Some(vec![build::FINALIZER.into()])),
         ("Service db-members", |found, _| drop(found.services.remove("db-members"))),
         ("PodDisruptionBudget db", |_, wanted| wanted.min_available = 2),
-        ("db-2 as voter", |_, wanted| {
+        ("role label of Pod db-2 to voter", |_, wanted| {
             wanted.voters.insert(member(2));
         }),
-        ("db-1 as leaving", |_, wanted| {
+        ("role label of Pod db-1 to leaving", |_, wanted| {
             wanted.leaving.insert(member(1));
         }),
-        ("db-1 as learner", |_, wanted| {
+        ("role label of Pod db-1 to learner", |_, wanted| {
             wanted.voters.remove(&member(1));
         }),
-        ("the mark of claim db-2", |_, wanted| {
+        ("annotations of PVC db-2", |_, wanted| {
             wanted.marks.get_mut(&member(2)).unwrap().cluster_id = Some(ClusterId(1));
         }),
     ];
@@ -266,7 +266,7 @@ fn how_far_a_pod_is() {
     let mut again = status("Running", crashing.clone());
     again.container_statuses.as_mut().unwrap()[1].last_state = ended(1);
     let cases = [
-        (PodStatus::default(), starting("it has no node yet")),
+        (PodStatus::default(), starting("the Pod is not scheduled yet")),
         (unscheduled, starting("0/3 nodes are available")),
         (status("Pending", waits("ContainerCreating", "why")), starting("ContainerCreating: why")),
         (status("Pending", waits("ErrImagePull", "not found")), failing("ErrImagePull: not found")),
@@ -274,13 +274,13 @@ fn how_far_a_pod_is() {
         (status("Pending", waits("ImagePullBackOff", "why")), failing("ImagePullBackOff: why")),
         (status("Running", Some(ContainerState::default())), ProcessState::Running),
         (status("Running", crashing), failing("CrashLoopBackOff")),
-        (status("Running", ended(1)), failing("its container ended with exit code 1")),
-        (status("Failed", ended(137)), over("its container ended with exit code 137")),
-        (status("Succeeded", ended(0)), over("its container ended with exit code 0")),
+        (status("Running", ended(1)), failing("the container exited with code 1")),
+        (status("Failed", ended(137)), over("the container exited with code 137")),
+        (status("Succeeded", ended(0)), over("the container exited with code 0")),
         (PodStatus { message: Some("Evicted".into()), ..status("Failed", None) }, over("Evicted")),
-        (status("Running", full), failing("its container ended with exit code 1: No space left on device")),
-        (status("Running", misled), failing(&format!("its container ended with exit code 2: {why}"))),
-        (again, failing("its container ended with exit code 1")),
+        (status("Running", full), failing("the container exited with code 1: No space left on device")),
+        (status("Running", misled), failing(&format!("the container exited with code 2: {why}"))),
+        (again, failing("the container exited with code 1")),
     ];
     for (status, state) in cases {
         let pod = Pod { status: Some(status.clone()), ..pod(1) };
@@ -332,7 +332,10 @@ fn a_pod_without_an_owner_is_taken_over() {
     let mut left = Pod { status: Some(status("Running", Some(ContainerState::default()))), ..pod(1) };
     left.metadata.owner_references = None;
     assert_eq!(observe::process(&left, UID).state, ProcessState::Running);
-    assert_eq!(drifts(|found, _| drop(found.pods.insert(member(1), left))), ["db-1 as voter"]);
+    assert_eq!(
+        drifts(|found, _| drop(found.pods.insert(member(1), left))),
+        ["role label of Pod db-1 to voter"]
+    );
 }
 
 /// Made again at once it would be refused again, as long as the node's disk is full.
@@ -376,8 +379,8 @@ fn a_leaving_voter_is_right_once_it_tells_since_when() {
         })
     };
     assert_eq!(leave(Some("2026-11-22T21:00:00Z")), [""; 0]);
-    assert_eq!(leave(None), ["db-1 as leaving"]);
-    assert_eq!(leave(Some("a while ago")), ["db-1 as leaving"]);
+    assert_eq!(leave(None), ["role label of Pod db-1 to leaving"]);
+    assert_eq!(leave(Some("a while ago")), ["role label of Pod db-1 to leaving"]);
 }
 
 /// A member that came back in time is no longer one that has failed.
@@ -387,5 +390,5 @@ fn a_mark_that_says_more_than_it_should_is_drift() {
         let annotations = found.claims.get_mut(&member(1)).unwrap().metadata.annotations.as_mut().unwrap();
         annotations.insert("kvorum.dev/quarantined".into(), "2026-11-22T21:00:00Z".into());
     });
-    assert_eq!(drifts, ["the mark of claim db-1"]);
+    assert_eq!(drifts, ["annotations of PVC db-1"]);
 }
