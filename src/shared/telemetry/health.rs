@@ -206,9 +206,7 @@ impl Check {
     async fn run_until(self, bound: Option<Instant>, facts: &dyn Facts) -> Result<(), String> {
         let run = self.run(facts);
         match bound {
-            Some(bound) => {
-                timeout_at(bound, run).await.unwrap_or_else(|_| Err("no answer in time".to_owned()))
-            }
+            Some(bound) => timeout_at(bound, run).await.unwrap_or_else(|_| Err("check timed out".to_owned())),
             None => run.await,
         }
     }

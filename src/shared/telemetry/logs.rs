@@ -40,7 +40,7 @@ pub enum Output {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("log output {} cannot be opened: {source}", path.display())]
+#[error("cannot open log output {}: {source}", path.display())]
 pub struct Error {
     path: PathBuf,
     source: io::Error,
@@ -89,7 +89,7 @@ pub fn parse_level(text: &str) -> Result<LevelFilter, String> {
 pub fn init(options: &Options) -> Result<(), Error> {
     let subscriber = subscriber(options)?;
     if tracing::subscriber::set_global_default(subscriber).is_err() {
-        tracing::debug!("logging is set up already");
+        tracing::debug!("logging is already initialized");
     }
     Ok(())
 }

@@ -85,35 +85,31 @@ impl<'a> Build<'a> {
             is_learner: self.gauge("etcd_server_is_learner", "1 if this member is a learner, else 0."),
             leader_changes_seen: self
                 .counter("etcd_server_leader_changes_seen_total", "Leader changes seen."),
-            proposals_committed: self.gauge(
-                "etcd_server_proposals_committed_total",
-                "Log position up to which proposals are committed.",
-            ),
-            proposals_applied: self.gauge(
-                "etcd_server_proposals_applied_total",
-                "Log position up to which proposals are applied.",
-            ),
+            proposals_committed: self
+                .gauge("etcd_server_proposals_committed_total", "Index of the last committed proposal."),
+            proposals_applied: self
+                .gauge("etcd_server_proposals_applied_total", "Index of the last applied proposal."),
             proposals_pending: self
-                .gauge("etcd_server_proposals_pending", "Proposals that wait to be committed and applied."),
+                .gauge("etcd_server_proposals_pending", "Proposals waiting to be committed and applied."),
             proposals_failed: self
-                .counter("etcd_server_proposals_failed_total", "Proposals that failed or went unanswered."),
+                .counter("etcd_server_proposals_failed_total", "Proposals that failed or timed out."),
             read_indexes_failed: self
                 .counter("etcd_server_read_indexes_failed_total", "Linearizable reads that found no leader."),
             slow_read_indexes: self.counter(
                 "etcd_server_slow_read_indexes_total",
-                "Linearizable reads that waited in vain for a leader.",
+                "Linearizable reads that timed out waiting for a leader.",
             ),
             heartbeat_failures: self.counter(
                 "etcd_server_heartbeat_send_failures_total",
-                "Heartbeats that a follower did not answer in time.",
+                "Heartbeats that a follower did not acknowledge in time.",
             ),
             snapshot_installing: self.gauge(
                 "etcd_server_snapshot_apply_in_progress_total",
-                "1 while a snapshot takes the place of this member's state, else 0.",
+                "1 while this member is applying a snapshot, else 0.",
             ),
             client_requests: self.counters(
                 "etcd_server_client_requests_total",
-                "Requests by the version that the client says it speaks.",
+                "Client requests by client API version.",
                 &["type", "client_api_version"],
             ),
             learner_promotions: self.counter(
@@ -125,10 +121,8 @@ impl<'a> Build<'a> {
                 "Promotions that this member refused as leader.",
                 &["Reason"],
             ),
-            slow_applies: self.counter(
-                "etcd_server_slow_apply_total",
-                "Entries and reads that took longer than is expected.",
-            ),
+            slow_applies: self
+                .counter("etcd_server_slow_apply_total", "Applies and reads that took longer than expected."),
             slow_apply_after: AtomicU64::new(0),
             apply_seconds: Timings::new(
                 self.histograms(
@@ -139,16 +133,15 @@ impl<'a> Build<'a> {
                 ),
                 &["v3"],
             ),
-            quota_backend_bytes: self
-                .gauge("etcd_server_quota_backend_bytes", "Size of the key space that the quota allows."),
+            quota_backend_bytes: self.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes."),
             version: self.gauges(
                 "etcd_server_version",
-                "Version that clients are told.",
+                "etcd version reported to clients.",
                 &["server_version"],
             ),
             cluster_version: self.gauges(
                 "etcd_cluster_version",
-                "Version that all members speak.",
+                "etcd cluster version.",
                 &["cluster_version"],
             ),
             id: self.gauges("etcd_server_id", "Member ID in hex.", &["server_id"]),
@@ -166,12 +159,12 @@ impl<'a> Build<'a> {
             peers: peer::Families::new(self),
             peer_usual_round_trip: self.float_gauges(
                 "kvorum_network_peer_usual_round_trip_seconds",
-                "Greatest of the last ten minutes' medians of the round trips to a peer.",
+                "Highest per-minute median round-trip time to a peer in the last ten minutes.",
                 &["To"],
             ),
             peer_clock_ahead: self.float_gauges(
                 "kvorum_network_peer_clock_ahead_seconds",
-                "How far a peer's clock is ahead of this member's, by its quickest answer.",
+                "Offset of a peer's clock from this member's, measured on the fastest round trip.",
                 &["To"],
             ),
             active_peers: self.gauges("etcd_network_active_peers", "1 for a peer that is connected.", &pair),
@@ -192,7 +185,7 @@ impl<'a> Build<'a> {
             db_total_size_bytes: self
                 .gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the key space with its history."),
             db_total_size_in_use_bytes: self
-                .gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The part of it that is in use."),
+                .gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the key space in use, in bytes."),
             put: self.counter("etcd_mvcc_put_total", "Puts applied."),
             delete: self.counter("etcd_mvcc_delete_total", "Deletes applied."),
             txn: self.counter("etcd_mvcc_txn_total", "Transactions applied."),
@@ -213,37 +206,38 @@ impl<'a> Build<'a> {
                 .gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of the puts applied."),
             watch_streams: self.gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams open."),
             watchers: self.gauge("etcd_debugging_mvcc_watcher_total", "Watchers."),
-            slow_watchers: self.gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that catch up."),
+            slow_watchers: self
+                .gauge("etcd_debugging_mvcc_slow_watcher_total", "Unsynced watchers that are catching up."),
         }
     }
 
     pub(super) fn disk(&self) -> Disk {
         Disk {
-            wal_fsync: self.seconds("etcd_disk_wal_fsync_duration_seconds", "Time to sync the log.", DISK),
+            wal_fsync: self.seconds("etcd_disk_wal_fsync_duration_seconds", "WAL fsync latency.", DISK),
             checkpoint: self.seconds(
                 "etcd_debugging_snap_save_total_duration_seconds",
-                "Time to write a checkpoint of the state.",
+                "Time to write a snapshot.",
                 DISK,
             ),
-            wal_write: self.seconds(
-                "etcd_disk_wal_write_duration_seconds",
-                "Time to write to the log.",
-                DISK,
-            ),
-            wal_write_bytes: self.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log."),
-            fd_used: self.gauge("os_fd_used", "Open files."),
-            fd_limit: self.gauge("os_fd_limit", "Most files that may be open."),
+            wal_write: self.seconds("etcd_disk_wal_write_duration_seconds", "WAL write latency.", DISK),
+            wal_write_bytes: self.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL."),
+            fd_used: self.gauge("os_fd_used", "Open file descriptors."),
+            fd_limit: self.gauge("os_fd_limit", "File descriptor limit."),
         }
     }
 
     pub(super) fn health(&self) -> Health {
         Health {
-            success: self.counter("etcd_server_health_success", "Answers of /health that said true."),
-            failures: self.counter("etcd_server_health_failures", "Answers of /health that said false."),
-            check: self.gauges("etcd_server_healthcheck", "Last result of a check.", &["type", "name"]),
+            success: self.counter("etcd_server_health_success", "Successful /health checks."),
+            failures: self.counter("etcd_server_health_failures", "Failed /health checks."),
+            check: self.gauges(
+                "etcd_server_healthcheck",
+                "Latest result of each health check.",
+                &["type", "name"],
+            ),
             checks: self.counters(
                 "etcd_server_healthchecks_total",
-                "Results of a check.",
+                "Health checks by result.",
                 &["type", "name", "status"],
             ),
         }
@@ -255,21 +249,22 @@ impl<'a> Build<'a> {
                 "kvorum_bootstrap_waiting_for",
                 "Peers that this member waits for before it can start.",
             ),
-            epoch: self.gauge("kvorum_cluster_epoch", "Recoveries of the cluster so far."),
+            epoch: self.gauge("kvorum_cluster_epoch", "Number of disaster recoveries of this cluster."),
+            feature_level: self.gauge("kvorum_feature_level", "The cluster feature level that this member has applied."),
             other_epoch: self.counter(
                 "kvorum_peers_of_another_epoch_total",
-                "Connections to or from members of another epoch, which were refused.",
+                "Peer connections rejected because of a recovery epoch mismatch.",
             ),
             comparisons: self.counter(
                 "kvorum_data_comparisons_total",
-                "Comparisons of the members' data that this member made.",
+                "Corruption checks run by this member.",
             ),
             differing: self.gauge(
                 "kvorum_data_differing_members",
-                "Members that differed from the majority in the last comparison; 1 where no majority tells who is right.",
+                "Members whose hash differed from the majority in the last corruption check; 1 if no majority agreed.",
             ),
-            state: self.gauges("kvorum_server_state", "1 for the state that the server is in.", &["state"]),
-            build_info: self.gauges("kvorum_build_info", "Our own version.", &["version"]),
+            state: self.gauges("kvorum_server_state", "1 for the current server state.", &["state"]),
+            build_info: self.gauges("kvorum_build_info", "Kvorum version.", &["version"]),
         }
     }
 }

@@ -169,6 +169,8 @@ pub struct Own {
     pub bootstrap_waiting_for: IntGauge,
     /// Recoveries of the cluster so far.
     pub epoch: IntGauge,
+    /// The cluster feature level that this member has applied.
+    pub feature_level: IntGauge,
     /// Connections to or from members of another epoch, which did not come about.
     pub other_epoch: IntCounter,
     /// Comparisons of the members' data that this member made.

@@ -74,7 +74,7 @@ impl Families {
             ),
             took: build.histograms(
                 &format!("etcd_network_snapshot_{name}_total_duration_seconds"),
-                &format!("Time in which a snapshot was {what}."),
+                &format!("Transfer duration of snapshots {what}."),
                 &[label],
                 bounds(SNAPSHOT),
             ),
@@ -98,12 +98,12 @@ impl Families {
             ),
             sent_failures: build.counters(
                 "etcd_network_peer_sent_failures_total",
-                "Attempts to reach a peer that failed.",
+                "Failed attempts to reach a peer.",
                 &["To"],
             ),
             disconnected: build.counters(
                 "etcd_network_disconnected_peers_total",
-                "Connections to a peer that broke.",
+                "Peer disconnections.",
                 &["Local", "Remote"],
             ),
             sent_snapshots: snapshots("send", "sent", "To"),

@@ -68,16 +68,20 @@ impl Families {
         // Go's client library's default buckets.
         let buckets = vec![0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
         Families {
-            started: build.counters("grpc_server_started_total", "Calls begun.", &labels),
-            handled: build.counters("grpc_server_handled_total", "Calls ended, by code.", &with_code),
+            started: build.counters("grpc_server_started_total", "RPCs started.", &labels),
+            handled: build.counters(
+                "grpc_server_handled_total",
+                "RPCs completed, by status code.",
+                &with_code,
+            ),
             received: build.counters("grpc_server_msg_received_total", "Messages received.", &labels),
             sent: build.counters("grpc_server_msg_sent_total", "Messages sent.", &labels),
             handling: extensive.then(|| {
-                build.histograms("grpc_server_handling_seconds", "Time from begin to end.", &labels, buckets)
+                build.histograms("grpc_server_handling_seconds", "RPC handling latency.", &labels, buckets)
             }),
             requests: build.histograms(
                 "etcd_server_request_duration_seconds",
-                "Time from a request to its answer.",
+                "Request latency.",
                 &["type", "success"],
                 bounds(DISK),
             ),
