@@ -27,7 +27,7 @@ pub struct PlanId(String);
 pub enum PlanIdError {
     #[error("plan {0:?}: must be 1 to {PLAN_ID_MAX} lower-case letters and digits")]
     Plan(String),
-    #[error("epoch {0:?}: must be 0, or a number from 1 and a plan, as in 1-{PLAN_EXAMPLE}")]
+    #[error("epoch {0:?}: must be 0, or a positive number and a plan ID, such as 1-{PLAN_EXAMPLE}")]
     Epoch(String),
 }
 

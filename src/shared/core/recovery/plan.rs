@@ -294,8 +294,7 @@ fn is_fit(survivor: &Survivor, survivors: &[Survivor], membership: &Membership) 
 fn source<'a>(fit: &[&'a Survivor], known: &Known) -> Result<&'a Survivor, Refusal> {
     if let Some(named) = &known.source {
         let found = fit.iter().find(|survivor| survivor.name == *named);
-        let why = "it is not a survivor whose disk a cluster could begin from and that holds all that others know to \
-                   be committed";
+        let why = "choose a survivor with a usable volume whose log contains all known committed entries";
         return found.copied().ok_or_else(|| Refusal::NotFit { named: named.clone(), why });
     }
     let reach = |survivor: &Survivor| (survivor.position.last(), survivor.position.committed());
@@ -355,36 +354,38 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let listing = |members: &BTreeSet<String>| members.iter().cloned().collect::<Vec<_>>().join(", ");
         match self {
-            Self::NoSurvivor => f.write_str("no disk that is left says where it stands"),
+            Self::NoSurvivor => f.write_str("no surviving volume has reported its log position"),
             Self::Differ { what, one, other } => {
-                write!(f, "{one} and {other} are of another {what}: only disks of one can be recovered from")
+                write!(
+                    f,
+                    "{one} and {other} belong to different {what}s; recover from the volumes of a single {what}"
+                )
             }
             Self::MajorityIsThere { whole, voters } => {
                 write!(
                     f,
-                    "{whole} of {voters} voters have a whole disk: an ordinary start brings them together"
+                    "{whole} of {voters} voters have intact volumes; start them normally to restore quorum"
                 )
             }
             Self::MajorityMayReturn { unknown } => write!(
                 f,
-                "nobody knows what became of {}, with whom the others would be a majority: bring them back, or say \
-                 that they are lost",
+                "unreachable members ({}) could still restore quorum; bring them back or declare them lost",
                 listing(unknown)
             ),
             Self::WholeMayReturn { unknown } => write!(
                 f,
-                "no member that is left has a whole disk, and nobody knows what became of {}: bring them back, say that \
-                 they are lost, or name the damaged disk that is to be the source",
+                "no survivor has an intact volume and some members are unreachable ({}); bring them back, \
+                 declare them lost, or choose a damaged volume as the source",
                 listing(unknown)
             ),
             Self::NoneFit => f.write_str(
-                "no disk that is left belongs to a member and can be read from a checkpoint or from the first entry on",
+                "no surviving member has a readable snapshot or a log that starts at the first entry",
             ),
             Self::NotFit { named, why } => write!(f, "{named} cannot be the source: {why}"),
             Self::Backwards { source, last, not_below } => write!(
                 f,
-                "{source}, the best that is left, ends with entry {last}, and the cluster had been at {not_below} \
-                 already"
+                "the log of the best survivor, {source}, ends at entry {last}, but the cluster had already \
+                 reached {not_below}"
             ),
         }
     }

@@ -42,12 +42,12 @@ pub const BUMP_MAX: u64 = 1 << 50;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error(
-        "recovery token {text:?}: {part} is missing or wrong; it must be EPOCH/MEMBER/DISK/TERM.INDEX/BUMP"
+        "recovery token {text:?}: {part} is missing or invalid; expected EPOCH/MEMBER/DISK/TERM.INDEX/BUMP"
     )]
     Part { text: String, part: &'static str },
     #[error("recovery token: {0}")]
     Epoch(#[from] PlanIdError),
-    #[error("recovery token {0:?}: its epoch is 0, which no recovery begins")]
+    #[error("recovery token {0:?}: the epoch must be greater than 0")]
     NoRecovery(String),
 }
 
@@ -128,7 +128,7 @@ mod tests {
         for (text, part) in [
             ("", "five parts"),
             ("1-a/1/1/1.1", "five parts"),
-            ("0/1/1/1.1/0", "epoch is 0"),
+            ("0/1/1/1.1/0", "epoch must be greater than 0"),
             ("1/1/1/1.1/0", "epoch"),
             ("1-a/x/1/1.1/0", "MEMBER"),
             ("1-a/1/x/1.1/0", "DISK"),

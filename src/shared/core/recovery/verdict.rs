@@ -144,56 +144,53 @@ impl fmt::Display for Doubt {
         match self {
             Self::TooFewDisks { whole, needed, voters } => write!(
                 f,
-                "{whole} of {voters} voters' disks are whole, and {needed} would be needed to have one in common with \
-                 every majority"
+                "only {whole} of {voters} voter volumes survived intact ({needed} needed), so recent \
+                 acknowledged writes may be lost"
             ),
-            Self::NothingRecorded => {
-                f.write_str("nobody recorded the members of the cluster while a majority served")
-            }
+            Self::NothingRecorded => f.write_str("the membership was not recorded before quorum was lost"),
             Self::OtherMembership { recorded, found } => write!(
                 f,
-                "the membership that was recorded last is that of entry {recorded}, the disks know that of entry {found}"
+                "the recorded membership (index {recorded}) differs from that on the volumes (index {found})"
             ),
-            Self::Changing => f.write_str("a change of the membership had been begun"),
-            Self::ByHand => f.write_str("the members accept changes of the membership by hand"),
+            Self::Changing => f.write_str("a membership change was in progress"),
+            Self::ByHand => f.write_str("the cluster allows manual membership changes"),
             Self::Unsynced => f.write_str(
-                "the members ran with --unsafe-no-fsync, or may have: what they acknowledged may not be on their disks",
+                "members may have run with --unsafe-no-fsync, so acknowledged writes may not be on disk",
             ),
             Self::Unrecorded { members } => {
-                write!(f, "there are disks of members that were not recorded: {}", listing(members))
+                write!(f, "volumes exist for members outside the recorded membership: {}", listing(members))
             }
             Self::OutdatedRecord => {
-                f.write_str("the disks tell of later members than what was recorded: the record is an old one")
+                f.write_str("the recorded membership is stale: the volumes list newer members")
             }
             Self::OtherVolumes { members } => write!(
                 f,
-                "the disks of {} are other ones than when the membership was recorded, and may be old copies",
+                "the volumes of {} were replaced after the membership was recorded and may be old copies",
                 listing(members)
             ),
             Self::LostLife { plan } => write!(
                 f,
-                "a recovery by plan {plan} was begun, and none of these disks is of the life that it began: what was \
-                 acknowledged in that is not on them"
+                "all surviving volumes predate recovery {plan}, so writes acknowledged after it are missing"
             ),
             Self::LaterDamaged { member, epoch, last } => write!(
                 f,
-                "the disk of {member} is of the later epoch {epoch}, damaged, and can be read up to entry {last}: name it \
-                 as the source to go on from there instead"
+                "the volume of {member} has the later epoch {epoch} but is damaged and readable only up to \
+                 entry {last}; choose it as the source to recover from it instead"
             ),
             Self::Refused { why } => f.write_str(why),
             Self::OtherLife { found, known } => write!(
                 f,
-                "the disks are of epoch {found}, and the membership was recorded in epoch {known}"
+                "the volumes are from epoch {found}, but the membership was recorded in epoch {known}"
             ),
             Self::Damaged { source, last, what } => {
                 write!(
                     f,
-                    "the disk of {source} is damaged and can be read up to entry {last}: {what}; the rest stays only in the \
-                     copy that is made before, if there is room"
+                    "the volume of {source} is damaged and readable only up to entry {last}: {what}; the \
+                     rest is kept only in the pre-recovery copy, if disk space allows"
                 )
             }
             Self::GreaterLog { source, greater } => {
-                write!(f, "the log of {greater} goes further than that of {source}, which was named")
+                write!(f, "{greater} has a longer log than the chosen source {source}")
             }
         }
     }

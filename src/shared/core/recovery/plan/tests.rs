@@ -56,8 +56,8 @@ fn one_disk_of_three_is_a_plan_that_may_lose() {
     assert_eq!(plan.absent, hex([1, 3]));
     assert_eq!(
         plan.verdict.to_string(),
-        "LossPossible: 1 of 3 voters' disks are whole, and 2 would be needed to have one in common with every \
-         majority"
+        "LossPossible: only 1 of 3 voter volumes survived intact (2 needed), so recent acknowledged \
+         writes may be lost"
     );
     assert_eq!((plan.epoch.to_string(), plan.next_epoch().counter()), ("0".to_owned(), 1));
     let token = plan.token().unwrap();
@@ -83,7 +83,7 @@ fn two_copies_of_one_member_are_no_majority() {
     let copy = Survivor { name: "copy".to_owned(), ..disk(1, &[1, 2], 1, 3) };
     let plan = plan(&[disk(1, &[1, 2], 1, 3), copy], &known(3)).unwrap();
     assert_eq!(plan.absent, hex([2, 3]));
-    assert!(plan.verdict.to_string().contains("1 of 3 voters' disks are whole"), "{}", plan.verdict);
+    assert!(plan.verdict.to_string().contains("1 of 3 voter volumes survived intact"), "{}", plan.verdict);
 }
 
 #[test]
@@ -106,14 +106,19 @@ fn lossless_is_not_said_when_the_membership_is_in_doubt() {
         said(&known)
     };
     assert_eq!(said(&good), "Lossless");
-    assert!(said(&Known { recorded: None, ..good.clone() }).contains("nobody recorded"));
-    assert!(said(&Known { refuses_by_hand: false, ..good.clone() }).contains("by hand"));
-    assert!(recorded(|recorded| recorded.changing = true).contains("had been begun"));
-    assert!(recorded(|recorded| recorded.index = LogIndex(7)).contains("that of entry 7"));
+    assert!(said(&Known { recorded: None, ..good.clone() }).contains("was not recorded"));
+    assert!(said(&Known { refuses_by_hand: false, ..good.clone() }).contains("manual membership changes"));
+    assert!(recorded(|recorded| recorded.changing = true).contains("change was in progress"));
+    assert!(recorded(|recorded| recorded.index = LogIndex(7)).contains("recorded membership (index 7)"));
     assert!(said(&Known { unsynced: true, ..good.clone() }).contains("--unsafe-no-fsync"));
-    assert!(said(&Known { outdated_record: true, ..good.clone() }).contains("the record is an old one"));
+    assert!(
+        said(&Known { outdated_record: true, ..good.clone() }).contains("the recorded membership is stale")
+    );
     let names = || BTreeSet::from(["db-7".to_owned(), "db-9".to_owned()]);
-    assert!(said(&Known { unrecorded: names(), ..good.clone() }).contains("not recorded: db-7, db-9"));
+    assert!(
+        said(&Known { unrecorded: names(), ..good.clone() })
+            .contains("outside the recorded membership: db-7, db-9")
+    );
     assert!(said(&Known { other_volumes: names(), ..good.clone() }).contains("may be old copies"));
     let refused = BTreeSet::from(["db-1 did not begin anew".to_owned()]);
     assert!(said(&Known { refused, ..good.clone() }).contains("db-1 did not begin anew"));
@@ -123,7 +128,7 @@ fn lossless_is_not_said_when_the_membership_is_in_doubt() {
     let later = plan(&later, &good).unwrap().verdict.to_string();
     assert!(later.contains("recorded in epoch 0"), "{later}");
     // Three members by the record and two by the disk: the record is the older, and in doubt.
-    assert!(recorded(|recorded| recorded.voters = hex(1..=3)).contains("recorded last is that of entry 0"));
+    assert!(recorded(|recorded| recorded.voters = hex(1..=3)).contains("recorded membership (index 0)"));
     // Peer URLs that changed are an entry of the record's, and no other membership.
     assert_eq!(recorded(|recorded| recorded.index = LogIndex(2)), "Lossless");
 }
@@ -139,7 +144,7 @@ fn a_learner_may_be_the_source_and_does_not_count() {
     let two = plan(&with_learner, &known(4)).unwrap();
     assert_eq!((two.source.name.as_str(), two.verdict), ("db-5", Verdict::Lossless));
     let one = plan(&[with_learner[0].clone(), learner], &known(4)).unwrap();
-    assert!(one.verdict.to_string().starts_with("LossPossible: 1 of 4"), "{}", one.verdict);
+    assert!(one.verdict.to_string().starts_with("LossPossible: only 1 of 4"), "{}", one.verdict);
 }
 
 /// It was added a moment before, and the leader has sent it nothing yet.
@@ -179,8 +184,7 @@ fn where_nothing_whole_is_left_what_can_be_read_is_the_source_and_the_damage_is_
         assert_eq!((plan.source.name.as_str(), plan.bump), ("db-1", BUMP));
         assert_eq!(plan.absent, hex(2..=voters), "the source is not given up");
         let why = plan.verdict.to_string();
-        let damage =
-            "the disk of db-1 is damaged and can be read up to entry 2.2: record 4 of segment 1 does not fit";
+        let damage = "the volume of db-1 is damaged and readable only up to entry 2.2: record 4 of segment 1 does not fit";
         assert!(why.starts_with(&format!("LossPossible: {damage}")), "{why}");
         assert_eq!(plan.token().unwrap().last, id(2, 2));
     }
@@ -208,7 +212,7 @@ fn a_damaged_disk_may_be_named_if_it_holds_all_that_whole_ones_know_to_be_commit
     let further = named(&[damaged(1, &[1, 1, 1], 3, 4), whole.clone()]).unwrap();
     assert_eq!((further.source.name.as_str(), further.absent), ("db-1", hex([3, 4])));
     assert!(further.verdict.to_string().contains("db-1 is damaged"), "{}", further.verdict);
-    assert!(!further.verdict.to_string().contains("goes further"), "{}", further.verdict);
+    assert!(!further.verdict.to_string().contains("has a longer log"), "{}", further.verdict);
     let shorter = named(&[damaged(1, &[1], 1, 4), whole.clone()]).unwrap_err();
     assert!(shorter.to_string().contains("db-1 cannot be the source"), "{shorter}");
     // Naming the whole one that would be chosen anyway casts no doubt on it.
@@ -238,7 +242,7 @@ fn disks_of_two_lives_are_not_mixed() {
     let refusal = plan(&disks, &known(5)).unwrap_err();
     assert_eq!(
         refusal.to_string(),
-        "db-1 and db-2 are of another epoch: only disks of one can be recovered from"
+        "db-1 and db-2 belong to different epochs; recover from the volumes of a single epoch"
     );
     assert_eq!(plan(&[], &known(5)), Err(Refusal::NoSurvivor));
 }
@@ -254,7 +258,7 @@ fn where_nothing_is_left_of_the_last_life_an_earlier_one_is_begun_anew_and_the_l
         let plan = plan(&disks, &known).unwrap();
         assert_eq!((plan.source.name.as_str(), plan.next_epoch().counter()), ("db-1", 3));
         let why = plan.verdict.to_string();
-        assert!(why.starts_with("LossPossible: a recovery by plan b was begun, and none"), "{why}");
+        assert!(why.starts_with("LossPossible: all surviving volumes predate recovery b"), "{why}");
     }
 }
 
@@ -264,7 +268,7 @@ fn a_second_recovery_does_not_go_backwards() {
     let refusal = plan(&[disk(1, &[1, 2], 2, 3)], &known).unwrap_err().to_string();
     assert_eq!(
         refusal,
-        "db-1, the best that is left, ends with entry 2.2, and the cluster had been at 2.3 already"
+        "the log of the best survivor, db-1, ends at entry 2.2, but the cluster had already reached 2.3"
     );
     known.not_below = Some(id(2, 2));
     assert!(plan(&[disk(1, &[1, 2], 2, 3)], &known).is_ok());
@@ -278,7 +282,7 @@ fn a_source_may_be_named_among_those_that_are_fit() {
     assert_eq!(named_2.source.name, "db-2");
     assert_eq!(named_2.diverging, [Diverging { name: "db-1".into(), from: LogIndex(2), last: id(1, 2) }]);
     let why = named_2.verdict.to_string();
-    assert!(why.contains("the log of db-1 goes further than that of db-2, which was named"), "{why}");
+    assert!(why.contains("db-1 has a longer log than the chosen source db-2"), "{why}");
     assert!(named("db-3").unwrap_err().to_string().starts_with("db-3 cannot be the source"));
 }
 
