@@ -86,28 +86,28 @@ pub(super) static GLOBAL_FLAGS: &[Flag] = &[
     ),
     flag("cacert", Kind::Text, "", "CA bundle that server certificates are verified against"),
     flag("cert", Kind::Text, "", "client certificate file"),
-    flag("command-timeout", Kind::Duration, "5s", "time for a short command, connecting not counted"),
+    flag("command-timeout", Kind::Duration, "5s", "timeout for short commands, excluding the dial timeout"),
     flag("debug", Kind::Bool, "", "show every flag's value on standard error"),
-    flag("dial-timeout", Kind::Duration, "2s", "time to connect"),
+    flag("dial-timeout", Kind::Duration, "2s", "timeout for connecting"),
     Flag {
         name: "discovery-srv",
         short: Some('d'),
         kind: Kind::Text,
         default: "",
-        usage: "domain whose SRV records name the endpoints",
+        usage: "domain to query for SRV records of the endpoints",
     },
-    flag("discovery-srv-name", Kind::Text, "", "ending of the service's name in those SRV records"),
+    flag("discovery-srv-name", Kind::Text, "", "service name suffix for SRV discovery"),
     flag("endpoints", Kind::List, "127.0.0.1:2379", "gRPC endpoints"),
     flag("hex", Kind::Bool, "", "print byte strings as hexadecimal numbers"),
     flag("insecure-discovery", Kind::Bool, "true", "accept SRV records of plain-text endpoints"),
     flag("insecure-skip-tls-verify", Kind::Bool, "", "do not verify server certificates (for tests only)"),
-    flag("insecure-transport", Kind::Bool, "true", "talk to the endpoints in plain text"),
+    flag("insecure-transport", Kind::Bool, "true", "disable transport security"),
     flag("keepalive-time", Kind::Duration, "2s", "time between keepalive pings; at least 10s is used"),
-    flag("keepalive-timeout", Kind::Duration, "6s", "time to wait for a keepalive answer"),
+    flag("keepalive-timeout", Kind::Duration, "6s", "timeout for a keepalive response"),
     flag("key", Kind::Text, "", "client key file"),
-    flag("max-recv-bytes", Kind::Int, "0", "largest answer in bytes (0: no limit)"),
-    flag("max-request-bytes", Kind::Int, "0", "largest request in bytes (0: 2 MiB)"),
-    flag("name-servers", Kind::Text, "", "name servers to ask, IP or IP:PORT,... (default: the system's)"),
+    flag("max-recv-bytes", Kind::Int, "0", "maximum response size in bytes (0: no limit)"),
+    flag("max-request-bytes", Kind::Int, "0", "maximum request size in bytes (0: 2 MiB)"),
+    flag("name-servers", Kind::Text, "", "DNS servers, IP or IP:PORT,... (default: system resolver)"),
     flag("password", Kind::Text, "", "password to authenticate with"),
     flag("user", Kind::Text, "", "NAME or NAME:PASSWORD to authenticate with"),
     Flag {
@@ -121,34 +121,34 @@ pub(super) static GLOBAL_FLAGS: &[Flag] = &[
 
 pub(super) static GET_FLAGS: &[Flag] = &[
     flag("consistency", Kind::Text, "l", "linearizable (l) or serializable (s)"),
-    flag("count-only", Kind::Bool, "", "the number of keys only; needs --write-out=fields"),
-    flag("from-key", Kind::Bool, "", "all keys from the given one on, in byte order"),
+    flag("count-only", Kind::Bool, "", "print only the key count; needs --write-out=fields"),
+    flag("from-key", Kind::Bool, "", "all keys greater than or equal to the given key, in byte order"),
     flag("keys-only", Kind::Bool, "", "keys without values"),
-    flag("limit", Kind::Int, "0", "largest number of results"),
-    flag("max-create-rev", Kind::Int, "0", "only keys created up to this revision"),
-    flag("max-mod-rev", Kind::Int, "0", "only keys modified up to this revision"),
-    flag("min-create-rev", Kind::Int, "0", "only keys created from this revision on"),
-    flag("min-mod-rev", Kind::Int, "0", "only keys modified from this revision on"),
+    flag("limit", Kind::Int, "0", "maximum number of results"),
+    flag("max-create-rev", Kind::Int, "0", "maximum create revision"),
+    flag("max-mod-rev", Kind::Int, "0", "maximum modification revision"),
+    flag("min-create-rev", Kind::Int, "0", "minimum create revision"),
+    flag("min-mod-rev", Kind::Int, "0", "minimum modification revision"),
     flag("order", Kind::Text, "", "ASCEND (default) or DESCEND"),
-    flag("prefix", Kind::Bool, "", "all keys that begin with the given one"),
+    flag("prefix", Kind::Bool, "", "all keys with the given prefix"),
     flag("print-value-only", Kind::Bool, "", "values without keys; needs --write-out=simple"),
     flag("rev", Kind::Int, "0", "read at this revision"),
     flag("sort-by", Kind::Text, "", "CREATE, KEY, MODIFY, VALUE or VERSION"),
-    flag("stream", Kind::Bool, "", "let the server send the answer in pieces (RangeStream)"),
+    flag("stream", Kind::Bool, "", "stream the response in chunks (RangeStream)"),
 ];
 
 pub(super) static PUT_FLAGS: &[Flag] = &[
     flag("ignore-lease", Kind::Bool, "", "keep the key's lease"),
     flag("ignore-value", Kind::Bool, "", "keep the key's value"),
     flag("lease", Kind::Text, "0", "lease (hexadecimal) to attach to the key"),
-    flag("prev-kv", Kind::Bool, "", "also print the key as it was before"),
+    flag("prev-kv", Kind::Bool, "", "also print the previous key-value pair"),
 ];
 
 pub(super) static DELETE_FLAGS: &[Flag] = &[
-    flag("from-key", Kind::Bool, "", "all keys from the given one on, in byte order"),
-    flag("prefix", Kind::Bool, "", "all keys that begin with the given one"),
+    flag("from-key", Kind::Bool, "", "all keys greater than or equal to the given key, in byte order"),
+    flag("prefix", Kind::Bool, "", "all keys with the given prefix"),
     flag("prev-kv", Kind::Bool, "", "also print the deleted keys"),
-    flag("range", Kind::Bool, "", "delete a range without the pause for second thoughts"),
+    flag("range", Kind::Bool, "", "delete a range without the 2-second safety delay"),
 ];
 
 pub(super) static WATCH_FLAGS: &[Flag] = &[
@@ -159,9 +159,9 @@ pub(super) static WATCH_FLAGS: &[Flag] = &[
         default: "",
         usage: "read watch requests from standard input",
     },
-    flag("prefix", Kind::Bool, "", "all keys that begin with the given one"),
-    flag("prev-kv", Kind::Bool, "", "also print the key as it was before"),
-    flag("progress-notify", Kind::Bool, "", "also print the server's notes on its progress"),
+    flag("prefix", Kind::Bool, "", "all keys with the given prefix"),
+    flag("prev-kv", Kind::Bool, "", "also print the previous key-value pair"),
+    flag("progress-notify", Kind::Bool, "", "also print progress notifications"),
     flag("rev", Kind::Int, "0", "start with the events of this revision"),
 ];
 
@@ -170,16 +170,16 @@ static TXN_FLAGS: &[Flag] = &[Flag {
     short: Some('i'),
     kind: Kind::Bool,
     default: "",
-    usage: "say what to type next",
+    usage: "prompt for each part of the transaction",
 }];
 
 static COMPACT_FLAGS: &[Flag] =
-    &[flag("physical", Kind::Bool, "", "wait until the old revisions are gone from the disk")];
+    &[flag("physical", Kind::Bool, "", "wait until old revisions are physically removed")];
 
 static CONSISTENCY: &[Flag] = &[flag("consistency", Kind::Text, "l", "linearizable (l) or serializable (s)")];
 
 static MEMBER_ADD_FLAGS: &[Flag] = &[
-    flag("learner", Kind::Bool, "", "add it without a vote, to be promoted once it is in step"),
+    flag("learner", Kind::Bool, "", "add the member as a non-voting learner"),
     flag("peer-urls", Kind::Text, "", "peer URLs of the new member, separated by commas"),
 ];
 
@@ -195,68 +195,68 @@ static HASHKV_FLAGS: &[Flag] = &[flag("rev", Kind::Int, "0", "hash up to this re
 static BENCH_FLAGS: &[Flag] = &[
     flag("conns", Kind::Int, "1", "connections"),
     flag("clients", Kind::Int, "1", "clients, each with one request in flight"),
-    flag("rate", Kind::Int, "0", "requests per second at most (0: as many as go)"),
+    flag("rate", Kind::Int, "0", "maximum requests per second (0: no limit)"),
     flag("target-leader", Kind::Bool, "", "send everything to the leader"),
     flag(
         "server-pids",
         Kind::Text,
         "",
-        "processes whose CPU is counted (default: those that listen on the endpoints' ports)",
+        "PIDs to measure CPU of (default: processes listening on the endpoint ports)",
     ),
-    flag("json", Kind::Bool, "", "print the figures as JSON"),
+    flag("json", Kind::Bool, "", "print results as JSON"),
 ];
 
 static BENCH_PUT_FLAGS: &[Flag] = &[
-    flag("total", Kind::Int, "10000", "requests in all"),
-    flag("key-size", Kind::Int, "8", "bytes of a key"),
-    flag("val-size", Kind::Int, "8", "bytes of a value"),
-    flag("key-space-size", Kind::Int, "1", "how many different keys"),
-    flag("sequential-keys", Kind::Bool, "", "take the keys in order instead of at random"),
+    flag("total", Kind::Int, "10000", "total number of requests"),
+    flag("key-size", Kind::Int, "8", "key size in bytes"),
+    flag("val-size", Kind::Int, "8", "value size in bytes"),
+    flag("key-space-size", Kind::Int, "1", "number of distinct keys"),
+    flag("sequential-keys", Kind::Bool, "", "use sequential keys instead of random ones"),
 ];
 
 static BENCH_RANGE_FLAGS: &[Flag] = &[
-    flag("total", Kind::Int, "10000", "requests in all"),
+    flag("total", Kind::Int, "10000", "total number of requests"),
     flag("consistency", Kind::Text, "l", "linearizable (l) or serializable (s)"),
-    flag("limit", Kind::Int, "0", "largest number of results of one request"),
+    flag("limit", Kind::Int, "0", "maximum number of results per request"),
     flag("keys-only", Kind::Bool, "", "keys without values"),
-    flag("count-only", Kind::Bool, "", "the number of keys only"),
+    flag("count-only", Kind::Bool, "", "return only the key count"),
 ];
 
 static BENCH_VERSUS_FLAGS: &[Flag] = &[
     flag("etcd", Kind::Text, "etcd", "the etcd binary"),
-    flag("kvorum", Kind::Text, "kvorum", "our server's binary"),
+    flag("kvorum", Kind::Text, "kvorum", "the kvorum binary"),
     flag(
         "out",
         Kind::Text,
         "",
-        "markdown file whose measured part is written anew (default: standard output)",
+        "Markdown file to write; only its 'generated: server' section if it has one (default: standard output)",
     ),
-    flag("rounds", Kind::Int, "6", "how often each server is measured, in alternation"),
-    flag("seconds", Kind::Int, "240", "time for everything; work is cut to fit"),
+    flag("rounds", Kind::Int, "6", "number of measurement rounds"),
+    flag("seconds", Kind::Int, "240", "total duration in seconds"),
 ];
 
 static DISCOVERY_SERVE_FLAGS: &[Flag] = &[
-    flag("listen", Kind::Text, "127.0.0.1:8087", "IP address and port to serve at"),
-    flag("data-dir", Kind::Text, "kvorum.discovery", "folder for what is registered"),
-    flag("token", Kind::List, "", "TOKEN=SIZE,... to hold from the start"),
+    flag("listen", Kind::Text, "127.0.0.1:8087", "IP address and port to listen on"),
+    flag("data-dir", Kind::Text, "kvorum.discovery", "directory for the registry data"),
+    flag("token", Kind::List, "", "tokens to create at startup, TOKEN=SIZE,..."),
     flag(
         "advertise-url",
         Kind::Text,
         "",
-        "URL in front of new tokens, http or https (default: http and what the asker called this service)",
+        "base URL of new tokens, http or https (default: http:// and the request's Host header)",
     ),
 ];
 
 static RECOVER_PLAN_FLAGS: &[Flag] = &[
-    flag("lost", Kind::List, "", "members without a directory here that do not come back, IDs in hex"),
-    flag("source", Kind::Text, "", "directory to begin anew from, instead of the one that the rules pick"),
+    flag("lost", Kind::List, "", "hexadecimal IDs of members that are permanently lost"),
+    flag("source", Kind::Text, "", "data directory to recover from (default: chosen automatically)"),
 ];
 
 static RECOVER_APPLY_FLAGS: &[Flag] = &[
-    flag("lost", Kind::List, "", "as given to plan"),
-    flag("source", Kind::Text, "", "as given to plan"),
-    flag("plan", Kind::Text, "", "name of the plan that is to be carried out"),
-    flag("no-copy", Kind::Bool, "", "do not copy the source's directory aside first"),
+    flag("lost", Kind::List, "", "same value as for `recover plan`"),
+    flag("source", Kind::Text, "", "same value as for `recover plan`"),
+    flag("plan", Kind::Text, "", "ID of the plan to apply"),
+    flag("no-copy", Kind::Bool, "", "do not back up the source directory first"),
 ];
 
 const fn command(name: &'static str, synopsis: &'static str, short: &'static str, verb: Verb) -> Command {
@@ -282,7 +282,7 @@ static MEMBER: &[Command] = &[
         long: "Lists the members: ID, status, name, peer addresses, client addresses, whether it is a learner.",
         ..command("list", "", "Lists the members of the cluster", Verb::MemberList)
     },
-    command("promote", "<memberID>", "Makes a learner a voter", Verb::MemberPromote),
+    command("promote", "<memberID>", "Promotes a learner to a voting member", Verb::MemberPromote),
 ];
 
 static ALARM: &[Command] = &[
@@ -291,57 +291,46 @@ static ALARM: &[Command] = &[
 ];
 
 static ENDPOINT: &[Command] = &[
-    command("health", "", "Tells which endpoints can commit a proposal", Verb::EndpointHealth),
+    command("health", "", "Checks the health of each endpoint", Verb::EndpointHealth),
     Command {
-        long: "Tells of each endpoint: endpoint, ID, version, storage version, size, size in use, share not in use, quota,\n\
-               is leader, is learner, Raft term, Raft index, applied index, errors, downgrade target, downgrade enabled.",
-        ..command("status", "", "Tells the standing of each endpoint", Verb::EndpointStatus)
+        long: "Prints for each endpoint: endpoint, ID, version, storage version, size, size in use, \
+               percentage not in use, quota,\n\
+               is leader, is learner, Raft term, Raft index, applied index, errors, downgrade target, \
+               downgrade enabled.",
+        ..command("status", "", "Prints the status of each endpoint", Verb::EndpointStatus)
     },
     Command {
         flags: HASHKV_FLAGS,
-        ..command("hashkv", "", "Tells the hash of each endpoint's key space", Verb::EndpointHashKv)
+        ..command("hashkv", "", "Prints the key-value hash of each endpoint", Verb::EndpointHashKv)
     },
 ];
 
 static BENCH: &[Command] = &[
-    Command {
-        flags: BENCH_PUT_FLAGS,
-        ..command("put", "", "Writes keys as fast as the cluster takes them", Verb::BenchPut)
-    },
+    Command { flags: BENCH_PUT_FLAGS, ..command("put", "", "Benchmarks puts", Verb::BenchPut) },
     Command {
         flags: BENCH_RANGE_FLAGS,
-        ..command(
-            "range",
-            "<key> [range_end]",
-            "Reads a key or a range of keys again and again",
-            Verb::BenchRange,
-        )
+        ..command("range", "<key> [range_end]", "Benchmarks reads of a key or range", Verb::BenchRange)
     },
     Command {
         flags: BENCH_VERSUS_FLAGS,
-        ..command(
-            "versus-etcd",
-            "",
-            "Measures three members of ours and three of etcd in alternation",
-            Verb::BenchVersusEtcd,
-        )
+        ..command("versus-etcd", "", "Compares three-member Kvorum and etcd clusters", Verb::BenchVersusEtcd)
     },
 ];
 
 static DISCOVERY: &[Command] = &[Command {
     flags: DISCOVERY_SERVE_FLAGS,
-    long: "Serves a registry where the members of new clusters find each other (etcd's v2 discovery).\n\n\
+    long: "Runs an etcd v2 discovery service for bootstrapping clusters.\n\n\
            $ curl http://HOST:PORT/new?size=3\n\
            http://HOST:PORT/TOKEN\n\
            $ kvorum --discovery=http://HOST:PORT/TOKEN ...\n",
-    ..command("serve", "[options]", "Serves a registry where members find each other", Verb::DiscoveryServe)
+    ..command("serve", "[options]", "Runs a discovery service", Verb::DiscoveryServe)
 }];
 
 static RECOVER: &[Command] = &[
     command(
         "inspect",
         "<dir[=wal-dir]> ...",
-        "Shows where the members' data directories stand",
+        "Shows the log position of each data directory",
         Verb::RecoverInspect,
     ),
     Command {
@@ -349,7 +338,7 @@ static RECOVER: &[Command] = &[
         ..command(
             "plan",
             "[options] <dir[=wal-dir]> ...",
-            "Shows from which directory a cluster without a majority is to begin anew, and what is given up",
+            "Shows the recovery source and what would be discarded",
             Verb::RecoverPlan,
         )
     },
@@ -358,7 +347,7 @@ static RECOVER: &[Command] = &[
         ..command(
             "apply",
             "--plan=<plan> [options] <dir[=wal-dir]> ...",
-            "Lets the source's directory begin anew, alone",
+            "Rebuilds a single-member cluster from the source directory",
             Verb::RecoverApply,
         )
     },
@@ -374,7 +363,7 @@ pub(super) static COMMANDS: &[Command] = &[
     Command {
         group: Group::KeyValue,
         flags: PUT_FLAGS,
-        long: "Puts a key. A value that is not on the line is read from standard input.\n\n\
+        long: "Puts a key. If the value is omitted, it is read from standard input.\n\n\
                A value that begins with '-' goes after '--':\n\n\
                $ put <key> -- <value>",
         ..command("put", "[options] <key> <value> (or the value on standard input)", "Puts a key", Verb::Put)
@@ -392,12 +381,13 @@ pub(super) static COMMANDS: &[Command] = &[
     Command {
         group: Group::KeyValue,
         flags: TXN_FLAGS,
-        long: "Reads one transaction from standard input: conditions, an empty line, the requests to carry out when all\n\
-               of them hold, an empty line, those to carry out otherwise, an empty line.\n\n\
+        long: "Reads one transaction from standard input: comparisons, success requests and failure \
+               requests.\n\
+               End each section with an empty line.\n\n\
                mod(\"key1\") > \"0\"\n\n\
                put key1 \"overwritten\"\n\n\
                put key1 \"created\"\n",
-        ..command("txn", "[options]", "Carries out requests in one transaction", Verb::Txn)
+        ..command("txn", "[options]", "Runs requests in one transaction", Verb::Txn)
     },
     Command {
         group: Group::KeyValue,
@@ -405,28 +395,28 @@ pub(super) static COMMANDS: &[Command] = &[
         ..command(
             "compaction",
             "[options] <revision>",
-            "Forgets the history before a revision",
+            "Compacts the history before a revision",
             Verb::Compact,
         )
     },
     Command {
         group: Group::Maintenance,
-        long: "Commands about alarms",
+        long: "Alarm commands",
         ..command("alarm", "<subcommand>", "Lists and disarms alarms", Verb::Group(ALARM))
     },
     Command {
         group: Group::Maintenance,
         flags: ENDPOINT_FLAGS,
-        ..command("defrag", "[options]", "Gives unused storage back", Verb::Defragment)
+        ..command("defrag", "[options]", "Defragments storage", Verb::Defragment)
     },
     Command {
         group: Group::Maintenance,
-        long: "Commands about endpoints",
+        long: "Endpoint commands",
         shared_flags: ENDPOINT_FLAGS,
         ..command(
             "endpoint",
             "<subcommand>",
-            "Tells health, status and hash of endpoints",
+            "Prints the health, status or hash of endpoints",
             Verb::Group(ENDPOINT),
         )
     },
@@ -435,7 +425,7 @@ pub(super) static COMMANDS: &[Command] = &[
         ..command(
             "move-leader",
             "<transferee-member-id>",
-            "Hands leadership to another member",
+            "Transfers leadership to another member",
             Verb::MoveLeader,
         )
     },
@@ -445,7 +435,7 @@ pub(super) static COMMANDS: &[Command] = &[
         ..command(
             "watch",
             "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-            "Shows changes of keys as they happen",
+            "Watches keys for changes",
             Verb::Watch,
         )
     },
@@ -453,7 +443,7 @@ pub(super) static COMMANDS: &[Command] = &[
     later("lease", Group::KeyValue, "Grants, renews and revokes leases"),
     Command {
         group: Group::Maintenance,
-        long: "Commands about members",
+        long: "Membership commands",
         ..command(
             "member",
             "<subcommand>",
@@ -468,34 +458,29 @@ pub(super) static COMMANDS: &[Command] = &[
     later("auth", Group::Authentication, "Turns authentication on and off"),
     later("user", Group::Authentication, "Manages users"),
     later("role", Group::Authentication, "Manages roles"),
-    later("check", Group::Utility, "Checks what a cluster can carry"),
+    later("check", Group::Utility, "Checks cluster performance"),
     later("completion", Group::Utility, "Writes a completion script for a shell"),
     later("downgrade", Group::Maintenance, "Prepares a cluster for an older version"),
     Command {
         group: Group::Utility,
         ..command("options", "", "Lists the flags of all commands", Verb::Options)
     },
-    Command { group: Group::Utility, ..command("help", "[command]", "Explains a command", Verb::Help) },
+    Command { group: Group::Utility, ..command("help", "[command]", "Shows help for a command", Verb::Help) },
     Command {
         group: Group::Utility,
         long: "Load generators",
         shared_flags: BENCH_FLAGS,
-        ..command("bench", "<subcommand>", "Measures a cluster", Verb::Group(BENCH))
+        ..command("bench", "<subcommand>", "Benchmarks a cluster", Verb::Group(BENCH))
     },
     Command {
         group: Group::Utility,
-        long: "Discovery of members",
-        ..command(
-            "discovery",
-            "<subcommand>",
-            "Helps members of a new cluster find each other",
-            Verb::Group(DISCOVERY),
-        )
+        long: "Discovery service commands",
+        ..command("discovery", "<subcommand>", "Runs discovery for cluster bootstrap", Verb::Group(DISCOVERY))
     },
     Command {
         group: Group::Utility,
-        long: "After the majority is lost, from the data directories that are left (docs/recovery.md)",
-        ..command("recover", "<subcommand>", "Begins a cluster anew from one disk", Verb::Group(RECOVER))
+        long: "Offline disaster recovery from the surviving data directories after quorum loss",
+        ..command("recover", "<subcommand>", "Recovers a cluster after quorum loss", Verb::Group(RECOVER))
     },
 ];
 

@@ -132,8 +132,8 @@ fn endpoints(flags: &Parsed) -> Vec<String> {
 /// certificate must never lead to plain text without one.
 fn refuse_what_is_not_served(flags: &Parsed) -> Result<(), Failure> {
     const TLS: &str =
-        "this release speaks TLS to https:// endpoints alone, and trusts the system's CAs (SSL_CERT_FILE)";
-    const AUTHENTICATION: &str = "authentication is not spoken yet by this release";
+        "this release uses TLS only for https:// endpoints and trusts the system CAs (SSL_CERT_FILE)";
+    const AUTHENTICATION: &str = "this release does not support authentication";
     let texts = [
         ("cacert", TLS),
         ("cert", TLS),

@@ -71,7 +71,7 @@ fn list_commands(out: &mut String, commands: &'static [Command]) {
             let _ = writeln!(out, "\n{title}");
         }
         for command in listed {
-            let later = if matches!(command.verb, Verb::Later) { " (in a later release)" } else { "" };
+            let later = if matches!(command.verb, Verb::Later) { " (not supported yet)" } else { "" };
             let _ = writeln!(out, "  {:width$} {}{later}", command.name, command.short);
         }
     };

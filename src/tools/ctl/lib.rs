@@ -69,10 +69,7 @@ fn dispatch(program: &'static str, line: &[Vec<u8>], environment: Environment) -
     if let Verb::Later = command.verb {
         return Err(Failure::new(
             Exit::Failed,
-            format!(
-                "{:?} comes with a later release of kvorumctl; until then etcd's own etcdctl does it against our servers",
-                command.name
-            ),
+            format!("{:?} is not supported by this release of kvorumctl; use etcdctl", command.name),
         ));
     }
     let flags = parse(program, &found.path, &found.line)?;

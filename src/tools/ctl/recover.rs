@@ -36,8 +36,8 @@ impl Held {
             return Ok(());
         }
         let wanted = format!(
-            "it belongs to user {owner} and this is user {user}, whose files the server could not read: run this as \
-             user {owner}"
+            "owned by user {owner}, but you are user {user}; run this as user {owner} so that the server \
+             can read the new files"
         );
         Err(failed(&self.name, wanted))
     }
@@ -70,36 +70,42 @@ pub(super) fn apply(mut session: Session) -> Result<(), Failure> {
     format(&mut session)?;
     let wanted = session.flags.text("plan").to_owned();
     if wanted.is_empty() {
-        return Err(Failure::bad_args("--plan is missing: name the plan that `recover plan` shows"));
+        return Err(Failure::bad_args("--plan is missing: pass the plan ID from `recover plan`"));
     }
     let held = hold(session.args())?;
     if let Some(begun) = held.iter().find(|held| plan_of(&held.position) == wanted) {
         let Some(token) = begun.disk.unfinished() else {
-            return print(format!("{} has begun anew by plan {wanted} already: nothing to do\n", begun.name));
+            return print(format!(
+                "{} was already recovered with plan {wanted}: nothing to do\n",
+                begun.name
+            ));
         };
         begun.assert_ours()?;
         begun.begin_anew(&token)?;
-        return print(format!("what was begun by plan {wanted} before is finished\n{}", after(&held, begun)));
+        return print(format!(
+            "completed the interrupted recovery with plan {wanted}\n{}",
+            after(&held, begun)
+        ));
     }
     let made = decide(&session, &held)?;
     if made.id.as_str() != wanted {
         return Err(Failure::new(
             Exit::Failed,
             format!(
-                "these directories, as they are now, come to plan {}, not to {wanted}: look at it with `recover plan`",
+                "the current plan for these directories is {}, not {wanted}; review it with `recover plan`",
                 made.id
             ),
         ));
     }
     let source = held.iter().find(|held| held.name == made.source.name);
     let (Some(source), Some(token)) = (source, made.token()) else {
-        return Err(Failure::new(Exit::Failed, "the source of the plan cannot be identified"));
+        return Err(Failure::new(Exit::Failed, "cannot identify the source of the plan"));
     };
     source.assert_ours()?;
     if !session.flags.bool("no-copy") {
         let copy = source.disk.copy(&wanted).map_err(|error| {
-            let advice = "make room, or give --no-copy to go on without a copy";
-            failed(&source.name, format!("it cannot be copied: {error}; {advice}"))
+            let advice = "free up disk space, or pass --no-copy to skip the copy";
+            failed(&source.name, format!("cannot copy the directory: {error}; {advice}"))
         })?;
         print(format!("copied {} to {}\n", source.name, copy.display()))?;
     }
@@ -112,9 +118,10 @@ fn format(session: &mut Session) -> Result<Format, Failure> {
     match printer.format {
         Format::Simple | Format::Table => Ok(Format::Table),
         Format::Json => Ok(Format::Json),
-        Format::Fields | Format::Protobuf => {
-            Err(Failure::new(Exit::BadFeature, "recover prints simple, table or json"))
-        }
+        Format::Fields | Format::Protobuf => Err(Failure::new(
+            Exit::BadFeature,
+            "recover supports only the simple, table and json output formats",
+        )),
     }
 }
 
@@ -122,7 +129,7 @@ fn format(session: &mut Session) -> Result<Format, Failure> {
 fn hold(args: &[Vec<u8>]) -> Result<Vec<Held>, Failure> {
     if args.is_empty() {
         return Err(Failure::bad_args(
-            "no data directory is given; give that of every member that is left, as DIR or DIR=WAL-DIR",
+            "no data directory given; pass one for each surviving member, as DIR or DIR=WAL-DIR",
         ));
     }
     args.iter().map(|arg| hold_one(&lossy(arg))).collect()
@@ -134,14 +141,11 @@ fn hold_one(name: &str) -> Result<Held, Failure> {
         None => (PathBuf::from(name), None),
     };
     let Some(member) = fs::metadata(data.join("member")).ok().filter(fs::Metadata::is_dir) else {
-        let wanted = "it is not the data directory of a member: it would hold a folder \"member\"";
+        let wanted = "not a member data directory: the \"member\" subdirectory is missing";
         return Err(Failure::new(Exit::Failed, format!("{}: {wanted}", data.display())));
     };
     if let Some(wal) = wal.as_ref().filter(|wal| !wal.is_dir()) {
-        return Err(Failure::new(
-            Exit::Failed,
-            format!("{}: there is no such folder of a log", wal.display()),
-        ));
+        return Err(Failure::new(Exit::Failed, format!("{}: WAL directory not found", wal.display())));
     }
     let disk = Offline::open(&data, wal.as_deref()).map_err(|error| failed(name, error))?;
     let position = disk.position();
@@ -168,14 +172,14 @@ fn decide(session: &Session, held: &[Held]) -> Result<Plan, Failure> {
         ..Known::default()
     };
     plan(&survivors, &known).map_err(|refusal| {
-        Failure::new(Exit::Failed, format!("there is no plan: {refusal}{}", advice(&known)))
+        Failure::new(Exit::Failed, format!("cannot plan a recovery: {refusal}{}", advice(&known)))
     })
 }
 
 fn advice(known: &Known) -> String {
     match known.unknown.iter().find(|member| !known.treated_as_lost.contains(*member)) {
         Some(member) => {
-            format!(" (--lost={member},... says of members without a directory that they are lost)")
+            format!(" (pass --lost={member},... to declare members lost)")
         }
         None => String::new(),
     }
@@ -233,8 +237,7 @@ fn shown(plan: &Plan) -> serde_json::Value {
 fn tell(plan: &Plan) -> String {
     let absent: Vec<&str> = plan.absent.iter().map(String::as_str).collect();
     let mut text = format!(
-        "plan      {}\nverdict   {}\nsource    {}, member {}, which ends with entry {}\nepoch     {} after {}\n\
-         given up  {}\n",
+        "plan      {}\nverdict   {}\nsource    {}, member {}, last entry {}\nepoch     {} after {}\ndiscarded {}\n",
         plan.id,
         plan.verdict,
         plan.source.name,
@@ -248,7 +251,7 @@ fn tell(plan: &Plan) -> String {
         text += &format!("          entries {} to {} of {}\n", tail.from, tail.last.index, tail.name);
     }
     if plan.bump > 0 {
-        text += &format!("revisions {} are left out, and watchers are told to read anew\n", plan.bump);
+        text += &format!("revisions {} are skipped, so watchers must resync\n", plan.bump);
     }
     if let Some(token) = plan.token() {
         text += &format!("token     {token}\n");
@@ -261,13 +264,15 @@ fn after(held: &[Held], source: &Held) -> String {
     let others: Vec<&str> =
         held.iter().map(|held| held.name.as_str()).filter(|name| *name != source.name).collect();
     let mut text = format!(
-        "{} begins anew, alone, in epoch {}: start its member with the flags that it had\n",
+        "recovered {} as a single-member cluster in epoch {}; start its member with the same flags as before\n",
         source.name,
         source.disk.epoch()
     );
     if !others.is_empty() {
-        text +=
-            &format!("untouched, and of the epoch before: {}; start no member on them\n", others.join(", "));
+        text += &format!(
+            "left unchanged in the previous epoch: {}; do not start members on these directories\n",
+            others.join(", ")
+        );
     }
     text + "then add the other members again, with new names and empty directories\n"
 }

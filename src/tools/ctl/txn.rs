@@ -73,7 +73,7 @@ fn parse_compare(line: &[u8]) -> Result<pb::Compare, Failure> {
         b">" => CompareResult::Greater,
         b"<" => CompareResult::Less,
         other => {
-            let why = format!("unknown operator {}; =, !=, > or < would be right", lossy(other));
+            let why = format!("unknown operator {}; expected =, !=, > or <", lossy(other));
             return Err(invalid(format!("{} ({why})", malformed())));
         }
     };

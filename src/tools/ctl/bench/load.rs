@@ -93,9 +93,9 @@ pub(super) async fn run(load: &Load, endpoints: &[String]) -> Result<Figures, Fa
 
 async fn connect(endpoint: &str, path: &str) -> Result<Method, String> {
     if endpoint.starts_with("https:") {
-        return Err("the load comes in plain text only; an http:// endpoint would be right".to_owned());
+        return Err("bench does not support TLS; use an http:// endpoint".to_owned());
     }
-    let (host, port) = super::cpu::host_and_port(endpoint).ok_or("HOST:PORT would be right")?;
+    let (host, port) = super::cpu::host_and_port(endpoint).ok_or("expected HOST:PORT")?;
     Connection::open(&host, port).await?.method(path)
 }
 

@@ -37,7 +37,7 @@ pub(super) fn range(session: Session) -> Result<(), Failure> {
     let (key, range_end) = match session.args() {
         [key] => (key.clone(), Vec::new()),
         [key, end] => (key.clone(), end.clone()),
-        _ => return Err(Failure::bad_args("bench range needs a key and may have a range_end")),
+        _ => return Err(Failure::bad_args("bench range needs a key and an optional range_end")),
     };
     let flags = &session.flags;
     let operation = Operation::Range {
@@ -93,7 +93,7 @@ async fn leader_endpoint(client: &Client) -> Result<String, Failure> {
             return Ok(member.endpoints().map(str::to_owned).collect());
         }
     }
-    Err(Failure::new(Exit::Failed, "none of the endpoints leads; --endpoints must name all members"))
+    Err(Failure::new(Exit::Failed, "no endpoint is the leader; list all members in --endpoints"))
 }
 
 /// The servers' processes: those that were named, or those of this machine that listen on the endpoints' ports.
@@ -106,7 +106,7 @@ fn servers(client: &Client, named: &str) -> Result<Vec<u32>, Failure> {
         .map(|pid| {
             pid.trim().parse().map_err(|_| {
                 Failure::bad_args(format!(
-                    "--server-pids: {pid:?} is no process number; 123,124 would be right"
+                    "--server-pids: {pid:?} is not a process ID; expected a list such as 123,124"
                 ))
             })
         })
@@ -116,15 +116,12 @@ fn servers(client: &Client, named: &str) -> Result<Vec<u32>, Failure> {
 fn positive(session: &Session, name: &str) -> Result<usize, Failure> {
     match usize::try_from(session.flags.int(name)) {
         Ok(value) if value > 0 => Ok(value),
-        _ => Err(Failure::bad_args(format!(
-            "--{name} is {}; 1 or more would be right",
-            session.flags.int(name)
-        ))),
+        _ => Err(Failure::bad_args(format!("--{name} is {}; must be at least 1", session.flags.int(name)))),
     }
 }
 
 fn below_zero(name: &str) -> Failure {
-    Failure::bad_args(format!("--{name} is below zero; 0 or more would be right"))
+    Failure::bad_args(format!("--{name} must not be negative"))
 }
 
 /// Time without end for loads that are bounded by their number of requests.

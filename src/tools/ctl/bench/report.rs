@@ -67,12 +67,9 @@ impl Report {
         let _ = writeln!(out, "slowest           {:.3} ms", self.slowest_ms);
         let _ = match self.server_cpu_us {
             Some(micros) => {
-                writeln!(out, "server CPU        {micros:.1} us per request, all servers together")
+                writeln!(out, "server CPU        {micros:.1} us per request, summed over all servers")
             }
-            None => writeln!(
-                out,
-                "server CPU        unknown: no server's process was found; --server-pids names them"
-            ),
+            None => writeln!(out, "server CPU        unknown: no server process found; set --server-pids"),
         };
         let _ = writeln!(out, "client CPU        {:.1} us per request", self.client_cpu_us);
         out

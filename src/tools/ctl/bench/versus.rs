@@ -21,6 +21,9 @@ use super::{cpu, leader_endpoint, measure};
 use crate::fail::{Exit, Failure};
 use crate::{Session, block_on, print, say};
 
+const SECTION_BEGIN: &str = "<!-- generated: server -->";
+const SECTION_END: &str = "<!-- end of generated: server -->";
+
 const MEMBERS: usize = 3;
 const VALUE_BYTES: usize = 256;
 const KEY: &[u8] = b"bench-read-key";
@@ -90,7 +93,7 @@ pub(crate) fn versus_etcd(session: &Session) -> Result<(), Failure> {
     if each < Duration::from_millis(500) {
         let least = OVERHEAD.as_secs() + turns as u64 / 2 + 1;
         return Err(Failure::bad_args(format!(
-            "--seconds {seconds} is too short for {rounds} rounds; {least} would do"
+            "--seconds {seconds} is too short for {rounds} rounds; use at least {least}"
         )));
     }
     let binaries = [(System::Kvorum, flags.text("kvorum")), (System::Etcd, flags.text("etcd"))];
@@ -106,8 +109,8 @@ pub(crate) fn versus_etcd(session: &Session) -> Result<(), Failure> {
         Ok(())
     })?;
     match flags.text("out") {
-        "" => print(page),
-        file => fs::write(file, page)
+        "" => print(update_page("", &page)),
+        file => write_page(file, &page)
             .map_err(|error| Failure::new(Exit::Failed, format!("writing {file}: {error}"))),
     }
 }
@@ -137,8 +140,29 @@ fn version(binary: &str) -> Result<String, Failure> {
     let output = Command::new(binary).arg("--version").stdin(Stdio::null()).output();
     let output =
         output.map_err(|error| Failure::new(Exit::Failed, format!("starting {binary:?}: {error}")))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    Ok(text.lines().next().unwrap_or_default().to_owned())
+    Ok(version_line(&String::from_utf8_lossy(&output.stdout)).to_owned())
+}
+
+/// Prefers Kvorum's own version, because its first line reports the etcd version it is compatible with.
+fn version_line(output: &str) -> &str {
+    let own = output.lines().find(|line| line.starts_with("Kvorum Version:"));
+    own.or(output.lines().next()).unwrap_or_default()
+}
+
+fn write_page(file: &str, results: &str) -> std::io::Result<()> {
+    // Reading a pipe or a terminal, such as /dev/stdout, would block.
+    let existing = if Path::new(file).is_file() { fs::read(file)? } else { Vec::new() };
+    fs::write(file, update_page(&String::from_utf8_lossy(&existing), results))
+}
+
+/// Replaces the marked section of `existing` with `results`, or returns a new page if there is none.
+fn update_page(existing: &str, results: &str) -> String {
+    if let Some((before, rest)) = existing.split_once(SECTION_BEGIN)
+        && let Some((_, after)) = rest.split_once(SECTION_END)
+    {
+        return format!("{before}{SECTION_BEGIN}\n{results}{SECTION_END}{after}");
+    }
+    format!("# Kvorum against etcd\n\n{results}")
 }
 
 async fn interrupted() {
@@ -246,7 +270,7 @@ impl Cluster {
         let fail = |what: &str, error: std::io::Error| Failure::new(Exit::Failed, format!("{what}: {error}"));
         let name = format!("versus-etcd-{}-{}", std::process::id(), system.name());
         let folder = std::env::temp_dir().join(name);
-        fs::create_dir_all(&folder).map_err(|error| fail("making a data folder", error))?;
+        fs::create_dir_all(&folder).map_err(|error| fail("creating a data directory", error))?;
         let ports = free_ports(2 * MEMBERS).map_err(|error| fail("finding free ports", error))?;
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let plan: Vec<_> = (0..MEMBERS).map(|at| format!("m{at}={}", url(ports[MEMBERS + at]))).collect();
@@ -254,7 +278,7 @@ impl Cluster {
         for at in 0..MEMBERS {
             let (client, peer) = (url(ports[at]), url(ports[MEMBERS + at]));
             let log = fs::File::create(cluster.folder.join(format!("m{at}.log")));
-            let log = log.map_err(|error| fail("making a log file", error))?;
+            let log = log.map_err(|error| fail("creating a log file", error))?;
             let member = Command::new(binary)
                 .args(["--name", &format!("m{at}"), "--data-dir"])
                 .arg(cluster.folder.join(format!("m{at}")))
@@ -280,7 +304,7 @@ impl Cluster {
                     let at: String = member.endpoints().map(str::to_owned).collect();
                     let log = self.last_log_line();
                     let text =
-                        format!("{at} is not healthy after {START_AT_MOST:?}; a member's last word: {log}");
+                        format!("{at} is not healthy after {START_AT_MOST:?}; last log line of m0: {log}");
                     return Err(Failure::new(Exit::Failed, text));
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -314,17 +338,19 @@ fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
 
 fn page(contenders: &[Contender; 2], versions: &[String; 2], rounds: usize, each: Duration) -> String {
     let mut out = format!(
-        "# Kvorum against etcd\n\n\
-         Made by `make bench` (`kvorumctl bench versus-etcd`). Three members of each on one machine's loopback, with\n\
-         real fsync. Work goes to the one and then to the other for {:.1} s each, {rounds} {}, and medians are told: whatever\n\
-         disturbs the machine disturbs both. Keys of 8 B, values of {VALUE_BYTES} B. The load generator runs on the same machine, so requests per\n\
-         second are bounded by it as well; **CPU per request, summed over the three servers, is the figure to trust**.\n\n\
-         How long the operator takes for what it does stands in [figures.md](figures.md).\n\n",
+        "Generated by `make bench` (`kvorumctl bench versus-etcd`). Each cluster has three members on \
+         loopback, with fsync.\n\
+         The load alternates between the clusters every {:.1} s for {rounds} {}, and the table shows \
+         medians.\n\
+         Keys are 8 B and values are {VALUE_BYTES} B. The load generator shares the machine and limits \
+         throughput,\n\
+         so **CPU per request, summed over the three servers, is the most reliable figure**.\n\n",
         each.as_secs_f64(),
         if rounds == 1 { "round" } else { "rounds" }
     );
-    let _ = writeln!(out, "- ours: {}\n- etcd: {}\n- {}\n", versions[0], versions[1], machine());
-    out += "| work | server | requests/s | p50 ms | p99 ms | p99.9 ms | server CPU us | client CPU us |\n";
+    let _ = writeln!(out, "- {}\n- {}\n- {}\n", versions[0], versions[1], machine());
+    out +=
+        "| workload | server | requests/s | p50 ms | p99 ms | p99.9 ms | server CPU us | client CPU us |\n";
     out += "|---|---|--:|--:|--:|--:|--:|--:|\n";
     for (at, work) in WORKS.iter().enumerate() {
         let columns = contenders.each_ref().map(|contender| Columns::of(&contender.reports[at]));
@@ -351,8 +377,9 @@ fn page(contenders: &[Contender; 2], versions: &[String; 2], rounds: usize, each
     let memory = contenders.each_ref().map(|contender| contender.resident_bytes() as f64 / 1e6);
     let _ = writeln!(
         out,
-        "\nRatio: ours divided by etcd's; more is better for requests per second, less for all else.\n\n\
-         Memory of the largest member at the end: ours {:.0} MB, etcd {:.0} MB.",
+        "\nRatios are Kvorum divided by etcd. Higher is better for throughput; lower is better for latency \
+         and CPU.\n\n\
+         Resident memory of the largest member after the run: Kvorum {:.0} MB, etcd {:.0} MB.",
         memory[0], memory[1]
     );
     out
@@ -420,7 +447,20 @@ fn file_system(folder: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::median;
+    use super::*;
+
+    #[test]
+    fn only_the_marked_section_is_replaced() {
+        let page = |body| format!("intro\n{SECTION_BEGIN}\n{body}\n{SECTION_END}\nrest\n");
+        assert_eq!(update_page(&page("old"), "new\n"), page("new"));
+        assert_eq!(update_page("no markers", "new\n"), "# Kvorum against etcd\n\nnew\n");
+    }
+
+    #[test]
+    fn kvorum_is_identified_by_its_own_version() {
+        assert_eq!(version_line("etcd Version: 3.7.3\nKvorum Version: 0.2.0\n"), "Kvorum Version: 0.2.0");
+        assert_eq!(version_line("etcd Version: 3.7.3\nGit SHA: abc\n"), "etcd Version: 3.7.3");
+    }
 
     #[test]
     fn the_median_lies_in_the_middle() {

@@ -115,7 +115,7 @@ impl Registry {
             (Some(_), PrevExist::MustNot) => return Err(KeysError::new(ErrorKind::KeyExists, path)),
             (None, PrevExist::Must) => return Err(KeysError::new(ErrorKind::KeyNotFound, path)),
             (None, _) if self.keys.len() >= KEYS_MAX => {
-                let cause = format!("the registry holds {KEYS_MAX} keys and takes no more");
+                let cause = format!("the registry is full ({KEYS_MAX} keys)");
                 return Err(KeysError::new(ErrorKind::Full, cause));
             }
             _ => {}

@@ -73,7 +73,7 @@ fn new(fields: &BTreeMap<String, String>) -> Result<Asked, Misunderstood> {
     match text.parse() {
         Ok(size) if (1..=SIZE_MAX).contains(&size) => Ok(Asked::New { size }),
         _ => {
-            let text = format!("size={text} is not a number of members; 1 to {SIZE_MAX} would be right\n");
+            let text = format!("size={text} is invalid; must be between 1 and {SIZE_MAX}\n");
             Err(Misunderstood::Plain(400, text))
         }
     }
@@ -89,7 +89,7 @@ fn key_path(path: &str) -> Result<String, Misunderstood> {
     };
     let parts: Vec<&str> = below.split('/').filter(|part| !part.is_empty()).collect();
     if parts.iter().any(|part| *part == "." || *part == "..") {
-        return Err(Misunderstood::Plain(400, format!("{path} goes up or nowhere\n")));
+        return Err(Misunderstood::Plain(400, format!("{path} contains an invalid path segment\n")));
     }
     Ok(format!("/{}", parts.join("/")))
 }
@@ -122,12 +122,12 @@ fn keys(method: &str, path: String, fields: &BTreeMap<String, String>) -> Result
     bool("quorum")?;
     for unknown in ["ttl", "prevValue", "prevIndex", "refresh", "inOrder"] {
         if fields.contains_key(unknown) {
-            let cause = format!("{unknown:?} is not served by this registry");
+            let cause = format!("{unknown:?} is not supported by this registry");
             return Err(KeysError::new(ErrorKind::InvalidField, cause));
         }
     }
     if bool("dir")? {
-        let cause = "\"dir\" is not served by this registry: folders come and go with what is in them";
+        let cause = "\"dir\" is not supported by this registry: directories are implicit";
         return Err(KeysError::new(ErrorKind::InvalidField, cause));
     }
     match method {
@@ -157,7 +157,7 @@ fn keys(method: &str, path: String, fields: &BTreeMap<String, String>) -> Result
         }
         "DELETE" => Ok(Asked::Delete { path, recursive }),
         other => {
-            let cause = format!("method {other} is not served by this registry");
+            let cause = format!("method {other} is not supported by this registry");
             Err(KeysError::new(ErrorKind::InvalidField, cause))
         }
     }

@@ -44,7 +44,7 @@ pub(crate) async fn serve(session: Session) -> Result<(), Failure> {
     let is_url = ["http://", "https://"].iter().any(|scheme| advertise.starts_with(scheme));
     if !advertise.is_empty() && !is_url {
         return Err(Failure::bad_args(format!(
-            "--advertise-url={advertise}: http://HOST:PORT or https://HOST:PORT would be right"
+            "--advertise-url={advertise}: expected http://HOST:PORT or https://HOST:PORT"
         )));
     }
     let store = Store::open(&folder)?;
@@ -71,7 +71,7 @@ pub(crate) async fn serve(session: Session) -> Result<(), Failure> {
 
 /// A token that somebody made up. One that is held already keeps its size.
 fn hold_token(store: &Store, given: &str) -> Result<(), Failure> {
-    let wrong = || Failure::bad_args(format!("--token={given}: TOKEN=SIZE would be right, such as abc=3"));
+    let wrong = || Failure::bad_args(format!("--token={given}: expected TOKEN=SIZE, such as abc=3"));
     let (token, size) = given.split_once('=').ok_or_else(wrong)?;
     let is_size = size.parse().is_ok_and(|size: u64| size > 0);
     if token.is_empty() || token.contains('/') || !is_size {
@@ -135,7 +135,10 @@ impl Service {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let url = match self.advertise.as_str() {
             "" if host.is_empty() => {
-                return plain(400, "the request names no host; start with --advertise-url\n".to_owned());
+                return plain(
+                    400,
+                    "the request has no Host header; start the service with --advertise-url\n".to_owned(),
+                );
             }
             "" => format!("http://{host}/{token}"),
             advertise => format!("{advertise}/{token}"),
@@ -164,8 +167,8 @@ impl Service {
             }
             Ok(Err(NotChanged::Keys(error))) => keys_error(&error, self.store.read(Registry::index)),
             Ok(Err(NotChanged::Disk(error))) => {
-                say(&log_line("error", "the registry cannot be written", &[("error", &error.to_string())]));
-                self.failed(&format!("the registry cannot be written: {error}"))
+                say(&log_line("error", "failed to write the registry", &[("error", &error.to_string())]));
+                self.failed(&format!("cannot write the registry: {error}"))
             }
             Err(error) => self.failed(&error.to_string()),
         }
@@ -201,7 +204,8 @@ impl Service {
 }
 
 const HOME: &str = "Kvorum's discovery service.\n\
-    GET /new?size=3 answers the URL of a new token for three members; give it to each of them as --discovery.\n";
+                    GET /new?size=3 returns a token URL for three members. Pass it to each member as \
+                    --discovery.\n";
 
 fn line(body: &Value) -> String {
     format!("{body}\n")

@@ -51,7 +51,7 @@ pub(crate) async fn endpoints(session: &Session) -> Result<Vec<String>, Failure>
 pub(crate) fn names(text: &str) -> Result<Names, Failure> {
     let parse = |text: &str| {
         let server = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
-        server.map_err(|_| Failure::bad_args(format!("--name-servers={text}: IP or IP:PORT would be right")))
+        server.map_err(|_| Failure::bad_args(format!("--name-servers={text}: expected IP or IP:PORT")))
     };
     let servers: Result<Vec<SocketAddr>, Failure> =
         text.split(',').map(str::trim).filter(|text| !text.is_empty()).map(parse).collect();

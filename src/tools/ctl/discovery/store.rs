@@ -43,7 +43,7 @@ impl Store {
             .map_err(|error| failed(&error))?;
         match lock.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(failed(&"another registry holds it")),
+            Err(TryLockError::WouldBlock) => return Err(failed(&"locked by another discovery service")),
             Err(TryLockError::Error(error)) => return Err(failed(&error)),
         }
         let path = folder.join("registry.json");
@@ -88,7 +88,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(folder.path()).unwrap();
         let (_, index) = store.change(|registry| registry.put("/a", "1", PrevExist::MustNot)).unwrap();
-        assert!(Store::open(folder.path()).is_err_and(|failure| failure.text.contains("another registry")));
+        assert!(
+            Store::open(folder.path())
+                .is_err_and(|failure| failure.text.contains("another discovery service"))
+        );
         let refused = store.change(|registry| registry.put("/a", "2", PrevExist::MustNot));
         assert!(matches!(refused, Err(NotChanged::Keys(_))));
         drop(store);
