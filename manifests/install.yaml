@@ -1,6 +1,6 @@
-# Kvorum's operator, its rights and the KvorumCluster kind. Rendered by manifests/render.sh; do not edit.
+# The Kvorum operator, its RBAC rules and the CRD. Rendered by manifests/render.sh; do not edit.
 #   kubectl apply --server-side -f install.yaml
-# To remove the operator, delete its namespace. To delete this file's objects deletes all clusters.
+# To remove the operator, delete its namespace. `kubectl delete -f` on this file also deletes all clusters.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -39,27 +39,27 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether the cluster is as it should be
+    - description: Whether the cluster is healthy and matches its spec
       jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
-    - description: Members in health and in step, of those wanted
+    - description: Healthy, in-sync voters out of the desired number
       jsonPath: .status.readyMembers
       name: Members
       type: string
-    - description: The member that leads
+    - description: Current Raft leader
       jsonPath: .status.leader
       name: Leader
       type: string
-    - description: The version that all members run
+    - description: etcd API version that all members report
       jsonPath: .status.version
       name: Version
       type: string
-    - description: One word for where the cluster stands
+    - description: Summary of the cluster state
       jsonPath: .status.phase
       name: Phase
       type: string
-    - description: Why it is Ready, or not
+    - description: Reason of the Ready condition
       jsonPath: .status.conditions[?(@.type=='Ready')].reason
       name: Reason
       type: string
@@ -71,7 +71,7 @@ spec:
       name: Doing
       priority: 1
       type: string
-    - description: Identity of the cluster
+    - description: Cluster ID in hexadecimal
       jsonPath: .status.clusterId
       name: Cluster-ID
       priority: 1
@@ -79,20 +79,22 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A cluster of Kvorum members: an etcd-compatible key-value store, changed one member at a time.'
+        description: An etcd-compatible key-value cluster managed by the Kvorum operator.
         properties:
           spec:
-            description: What the cluster should be.
+            description: Desired state of the cluster. A rolling update restarts members one at a time, the leader last.
             properties:
               autoCompaction:
                 default:
                   mode: Periodic
                   retention: '0'
-                description: How the history of keys is compacted without anybody asking. Rolling.
+                description: Automatic compaction of key history. Disabled by default.
                 properties:
                   mode:
                     default: Periodic
-                    description: '`Periodic` keeps the history of a span of time, `Revision` a number of revisions. Rolling.'
+                    description: |-
+                      `Periodic` (default) retains history for a duration. `Revision` retains a number of revisions.
+                      Changing it triggers a rolling update.
                     enum:
                     - Periodic
                     - Revision
@@ -100,8 +102,9 @@ spec:
                   retention:
                     default: '0'
                     description: |-
-                      What is kept: with `Periodic` a span such as `30m` or `8h`, or a number of hours; with
-                      `Revision` a number of revisions. `0` keeps everything. Rolling.
+                      History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For
+                      `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a
+                      rolling update.
                     maxLength: 32
                     minLength: 1
                     pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
@@ -116,21 +119,23 @@ spec:
                 default:
                   static: {}
                 description: |-
-                  How the first members find each other. It matters until `status.clusterId` is set; from
-                  then on members join through the cluster itself. Immutable.
+                  How the initial members discover each other. Set exactly one method; defaults to `static`. Not used
+                  once `status.clusterId` is set. Immutable.
                 properties:
                   discovery:
                     description: |-
-                      The first members register at a discovery service under one token and find each other there.
-                      Immutable.
+                      Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and
+                      `service`. Immutable.
                     nullable: true
                     properties:
                       etcd:
-                        description: A token in the keys of an etcd or of another Kvorum (v3 discovery). Immutable.
+                        description: Uses etcd v3 discovery through an existing etcd or Kvorum cluster. Immutable.
                         nullable: true
                         properties:
                           endpoints:
-                            description: Where it serves clients, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`. Immutable.
+                            description: |-
+                              Client endpoints of the discovery cluster, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`.
+                              Immutable.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -139,16 +144,16 @@ spec:
                             minItems: 1
                             type: array
                             x-kubernetes-validations:
-                            - messageExpression: '''spec.bootstrap.discovery.etcd.endpoints holds '' + self.filter(endpoint, endpoint.startsWith(''http:''))[0] + '' beside '' + self.filter(endpoint, endpoint.startsWith(''https:''))[0] + '': must be http:// or https:// all of them'''
+                            - messageExpression: '''spec.bootstrap.discovery.etcd.endpoints mixes '' + self.filter(endpoint, endpoint.startsWith(''http:''))[0] + '' and '' + self.filter(endpoint, endpoint.startsWith(''https:''))[0] + '': all endpoints must use the same scheme'''
                               reason: FieldValueInvalid
                               rule: '!self.exists(endpoint, endpoint.startsWith(''http:'')) || !self.exists(endpoint, endpoint.startsWith(''https:''))'
                           token:
-                            description: The token; `/_etcd/registry/TOKEN/_config/size` there must hold `replicas`. Immutable.
+                            description: Discovery token. The key `/_etcd/registry/TOKEN/_config/size` must equal `replicas`. Immutable.
                             maxLength: 253
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''spec.bootstrap.discovery.etcd.token is '' + self + '': must hold no slash'''
+                            - messageExpression: '''spec.bootstrap.discovery.etcd.token is '' + self + '': must not contain a slash'''
                               reason: FieldValueInvalid
                               rule: '!self.contains(''/'')'
                         required:
@@ -156,15 +161,13 @@ spec:
                         - token
                         type: object
                       service:
-                        description: |-
-                          A service that the operator runs for this cluster until it has formed; it takes no settings.
-                          Immutable.
+                        description: Uses a discovery service that the operator runs until bootstrap completes. Set it to `{}`. Immutable.
                         nullable: true
                         type: object
                       url:
                         description: |-
-                          A token of a service that speaks etcd's v2 discovery, such as `http://10.0.0.9:8087/TOKEN`. Its
-                          size must be `replicas`, and no other cluster may ever have used it. Immutable.
+                          Token URL of an etcd v2 discovery service, such as `http://10.0.0.9:8087/TOKEN`. The token must be
+                          unused and its size must equal `replicas`. Immutable.
                         maxLength: 1024
                         minLength: 1
                         nullable: true
@@ -175,18 +178,20 @@ spec:
                           rule: self.matches('^https?://[^/?#]+/[^?#]*[^/?#]/?$')
                     type: object
                     x-kubernetes-validations:
-                    - message: 'spec.bootstrap.discovery names no service: must hold exactly one of url, etcd and service, such as service: {}'
+                    - message: 'spec.bootstrap.discovery is empty: set exactly one of url, etcd and service, such as service: {}'
                       reason: FieldValueInvalid
                       rule: has(self.url) || has(self.etcd) || has(self.service)
-                    - messageExpression: '''spec.bootstrap.discovery holds'' + (has(self.url) ? '' url'' : '''') + (has(self.etcd) ? '' etcd'' : '''') + (has(self.service) ? '' service'' : '''') + '': must hold exactly one of url, etcd and service'''
+                    - messageExpression: '''spec.bootstrap.discovery sets'' + (has(self.url) ? '' url'' : '''') + (has(self.etcd) ? '' etcd'' : '''') + (has(self.service) ? '' service'' : '''') + '': set exactly one of url, etcd and service'''
                       reason: FieldValueInvalid
                       rule: '[has(self.url), has(self.etcd), has(self.service)].filter(held, held).size() <= 1'
                   srv:
-                    description: The first members find each other by DNS records of the service `_etcd-server._tcp`. Immutable.
+                    description: |-
+                      Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly
+                      `replicas` members. Set exactly one of `domain` and `own`. Immutable.
                     nullable: true
                     properties:
                       domain:
-                        description: A domain whose records `_etcd-server._tcp.DOMAIN` point at the members' peer ports. Immutable.
+                        description: Domain whose `_etcd-server._tcp.DOMAIN` records point to the members' peer ports. Immutable.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -197,43 +202,45 @@ spec:
                           rule: self.matches('^[A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?([.][A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?)*$')
                       own:
                         description: |-
-                          The records of the operator's own: in Kubernetes those of the members' headless Service, on one
-                          machine those of a name server that the operator runs; it takes no settings. Immutable.
+                          Uses operator-managed records: the headless Service on Kubernetes, or a built-in DNS server in local
+                          mode. Set it to `{}`. Immutable.
                         nullable: true
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: 'spec.bootstrap.srv names no records: must hold exactly one of domain and own, such as own: {}'
+                    - message: 'spec.bootstrap.srv is empty: set exactly one of domain and own, such as own: {}'
                       reason: FieldValueInvalid
                       rule: has(self.domain) || has(self.own)
-                    - message: 'spec.bootstrap.srv holds domain own: must hold exactly one of domain and own'
+                    - message: 'spec.bootstrap.srv sets domain and own: set exactly one of domain and own'
                       reason: FieldValueInvalid
                       rule: '!has(self.domain) || !has(self.own)'
                   static:
-                    description: All first members start at once, each with the full list of all of them. Immutable.
+                    description: Starts each initial member with the full member list. Set it to `{}`. Immutable.
                     nullable: true
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: 'spec.bootstrap names no way to form the cluster: must hold exactly one of static, discovery and srv, such as static: {}'
+                - message: 'spec.bootstrap is empty: set exactly one of static, discovery and srv, such as static: {}'
                   reason: FieldValueInvalid
                   rule: has(self.static) || has(self.discovery) || has(self.srv)
-                - messageExpression: '''spec.bootstrap holds'' + (has(self.static) ? '' static'' : '''') + (has(self.discovery) ? '' discovery'' : '''') + (has(self.srv) ? '' srv'' : '''') + '': must hold exactly one of static, discovery and srv'''
+                - messageExpression: '''spec.bootstrap sets'' + (has(self.static) ? '' static'' : '''') + (has(self.discovery) ? '' discovery'' : '''') + (has(self.srv) ? '' srv'' : '''') + '': set exactly one of static, discovery and srv'''
                   reason: FieldValueInvalid
                   rule: '[has(self.static), has(self.discovery), has(self.srv)].filter(held, held).size() <= 1'
-                - messageExpression: '''spec.bootstrap is %s: it cannot change after creation, since it only matters while the cluster forms; put back %s''.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? ''srv.domain '' + way.srv.domain : ''srv.own'') : has(way.discovery) ? (has(way.discovery.url) ? ''discovery.url '' + way.discovery.url : has(way.discovery.etcd) ? ''discovery.etcd '' + way.discovery.etcd.token + '' at '' + way.discovery.etcd.endpoints.join('','') : ''discovery.service'') : ''static''))'
+                - messageExpression: '''spec.bootstrap is %s: the field is immutable; revert it to %s''.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? ''srv.domain '' + way.srv.domain : ''srv.own'') : has(way.discovery) ? (has(way.discovery.url) ? ''discovery.url '' + way.discovery.url : has(way.discovery.etcd) ? ''discovery.etcd '' + way.discovery.etcd.token + '' at '' + way.discovery.etcd.endpoints.join('','') : ''discovery.service'') : ''static''))'
                   reason: FieldValueForbidden
                   rule: self == oldSelf
               corruptionCheck:
                 default:
                   intervalSeconds: 14400
-                description: How often the members' data are compared. Rolling.
+                description: |-
+                  Periodic comparison of the members' data hashes. A member that differs from the majority is
+                  quarantined and replaced like any failed member.
                 properties:
                   intervalSeconds:
                     default: 14400
                     description: |-
-                      Seconds between two comparisons, for which every member reads all of its data once. `0` never
-                      compares. Rolling.
+                      Interval between checks, in seconds. Each check reads all data on every member. 0 disables it.
+                      Defaults to 14400 (4 hours). Changing it triggers a rolling update.
                     format: int32
                     maximum: 604800.0
                     minimum: 0.0
@@ -242,19 +249,31 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  The API server refuses to delete the cluster while this is true, where the policy of the
-                  operator's chart is installed. Live.
+                  Makes the API server reject deletion of this cluster. Requires the admission policy from the operator
+                  chart. Defaults to false. Changing it does not restart Pods.
                 type: boolean
+              featureLevel:
+                description: |-
+                  Highest feature level the cluster may enable: 0 is Kvorum 0.1, and 1 is Kvorum 0.2. If unset, the
+                  level rises as soon as all members support it. Set it to 0 before an upgrade to keep rollback to 0.1
+                  possible. A raised level cannot be lowered. Changing it triggers a rolling update.
+                format: int32
+                maximum: 1.0
+                minimum: 0.0
+                nullable: true
+                type: integer
               hibernate:
                 default: false
                 description: |-
-                  No member runs: all are stopped, the leader last, and their disks are kept. Set it to false
-                  and they start again on them. Live.
+                  Stops all members, the leader last, and keeps their PVCs. Set it back to false to start them again.
+                  Defaults to false.
+                  This is a full shutdown, not a rolling update.
                 type: boolean
               image:
                 description: |-
-                  The image of the members. Empty: the one that the operator had when the cluster was formed
-                  (`status.image`); a new operator restarts no member by itself. Rolling.
+                  Container image of the members. Defaults to the operator's server image at the time the cluster was
+                  created (`status.image`), so upgrading the operator does not restart members. Changing it triggers a
+                  rolling update.
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -262,23 +281,26 @@ spec:
               membership:
                 default: Managed
                 description: |-
-                  Who may add, remove, promote and update members. `Managed`: the operator alone; the servers
-                  refuse such calls by anybody else, and only then can the operator promise after the loss of a
-                  majority that nothing is missing. `Open`: anybody, as with etcd; members that the operator did
-                  not make are left alone. Rolling.
+                  Who may add, remove, promote and update members. `Managed` (default) allows only the operator, which
+                  is required for a `Lossless` recovery verdict. `Open` allows any client, as etcd does; the operator
+                  leaves members it did not create alone. Changing it triggers a rolling update.
                 enum:
                 - Managed
                 - Open
                 type: string
               paused:
                 default: false
-                description: Stops the operator from changing anything; the members go on serving. Live.
+                description: |-
+                  Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not
+                  restart Pods.
                 type: boolean
               pod:
-                description: What the Pods of the members look like. Rolling, as a whole.
+                description: |-
+                  Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing it
+                  triggers a rolling update.
                 properties:
                   affinity:
-                    description: Which nodes members prefer, need or avoid. Rolling.
+                    description: Scheduling affinity of the Pods. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -338,6 +360,8 @@ spec:
                                 weight:
                                   description: Weight associated with matching the corresponding nodeSelectorTerm, in the range 1-100.
                                   format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
                                   type: integer
                               required:
                               - preference
@@ -495,6 +519,8 @@ spec:
                                 weight:
                                   description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
                                   format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -684,6 +710,8 @@ spec:
                                 weight:
                                   description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
                                   format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -782,11 +810,13 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Further annotations of the Pods; those of the operator win. Rolling.
+                    description: |-
+                      Extra Pod annotations. The operator's annotations take precedence. Changing it triggers a rolling
+                      update.
                     maxProperties: 32
                     type: object
                   env:
-                    description: Further environment of the member's process. Rolling.
+                    description: Extra environment variables for the server. Changing it triggers a rolling update.
                     items:
                       description: EnvVar represents an environment variable present in a Container.
                       properties:
@@ -889,11 +919,11 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: it would have every member that starts begin a cluster of its own; spec.recovery brings back a lost majority'''
+                    - messageExpression: '''spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(variable, variable.name == ''ETCD_FORCE_NEW_CLUSTER'')'
                   extraArgs:
-                    description: Further arguments of the member's process, after those of the operator. Rolling.
+                    description: Extra server arguments, appended after the operator's. Changing it triggers a rolling update.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -901,11 +931,11 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.extraArgs holds --force-new-cluster: it would have every member that starts begin a cluster of its own; spec.recovery brings back a lost majority'''
+                    - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(argument, argument.matches(''^--?force-new-cluster(=|$)''))'
                   imagePullSecrets:
-                    description: Secrets to pull the image with. Rolling.
+                    description: Secrets for pulling the image. Changing it triggers a rolling update.
                     items:
                       description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
                       properties:
@@ -920,23 +950,23 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Further labels of the Pods; those of the operator win. Rolling.
+                    description: Extra Pod labels. The operator's labels take precedence. Changing it triggers a rolling update.
                     maxProperties: 32
                     type: object
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a node must have to carry a member. Rolling.
+                    description: Labels that a node must have to run a member. Changing it triggers a rolling update.
                     maxProperties: 32
                     type: object
                   priorityClassName:
-                    description: The priority class of the Pods. Rolling.
+                    description: PriorityClass of the Pods. Changing it triggers a rolling update.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   resources:
-                    description: Processor time and memory of a member. Rolling.
+                    description: CPU and memory requests and limits of each member. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       claims:
@@ -973,13 +1003,13 @@ spec:
                         type: object
                     type: object
                   serviceAccountName:
-                    description: The service account of the Pods; its token is never mounted. Rolling.
+                    description: ServiceAccount of the Pods. Its token is never mounted. Changing it triggers a rolling update.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   tolerations:
-                    description: Taints of nodes that members tolerate. Rolling.
+                    description: Node taints that the Pods tolerate. Changing it triggers a rolling update.
                     items:
                       description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
                       properties:
@@ -1003,7 +1033,9 @@ spec:
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: How members are spread; without it, softly over nodes. Rolling.
+                    description: |-
+                      How to spread the Pods. Defaults to a best-effort spread across nodes. Changing it triggers a rolling
+                      update.
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -1048,6 +1080,8 @@ spec:
                         maxSkew:
                           description: 'MaxSkew describes the degree to which pods may be unevenly distributed. When `whenUnsatisfiable=DoNotSchedule`, it is the maximum permitted difference between the number of matching pods in the target topology and the global minimum. The global minimum is the minimum number of matching pods in an eligible domain or zero if the number of eligible domains is less than MinDomains. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 2/2/1: In this case, the global minimum is 1. | zone1 | zone2 | zone3 | |  P P  |  P P  |   P   | - if MaxSkew is 1, incoming pod can only be scheduled to zone3 to become 2/2/2; scheduling it onto zone1(zone2) would make the ActualSkew(3-1) on zone1(zone2) violate MaxSkew(1). - if MaxSkew is 2, incoming pod can be scheduled onto any zone. When `whenUnsatisfiable=ScheduleAnyway`, it is used to give higher precedence to topologies that satisfy it. It''s a required field. Default value is 1 and 0 is not allowed.'
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                         minDomains:
                           description: |-
@@ -1055,6 +1089,8 @@ spec:
 
                             For example, in a 3-zone cluster, MaxSkew is set to 2, MinDomains is set to 5 and pods with the same labelSelector spread as 2/2/2: | zone1 | zone2 | zone3 | |  P P  |  P P  |  P P  | The number of domains is less than 5(MinDomains), so "global minimum" is treated as 0. In this situation, new pod with the same labelSelector cannot be scheduled, because computed skew will be 3(3 - 0) if new Pod is scheduled to any of the three zones, it will violate MaxSkew.
                           format: int32
+                          maximum: 2147483647.0
+                          minimum: -2147483648.0
                           type: integer
                         nodeAffinityPolicy:
                           description: |-
@@ -1091,11 +1127,15 @@ spec:
                   detectionWindowSeconds: 10
                   maxAutomaticPerHour: 1
                   policy: Automatic
-                description: What is done when so many disks are lost that no majority can come together again.
+                description: |-
+                  Disaster recovery after permanent quorum loss. The operator rebuilds the cluster from one surviving
+                  member. It waits for unreachable members that could still restore quorum.
                 properties:
                   detectionWindowSeconds:
                     default: 10
-                    description: Seconds without a majority before members are judged. Live.
+                    description: |-
+                      Seconds without quorum before the operator evaluates recovery. Defaults to 10. Changing it does not
+                      restart Pods.
                     format: int32
                     maximum: 86400.0
                     minimum: 1.0
@@ -1103,8 +1143,8 @@ spec:
                   maxAutomaticPerHour:
                     default: 1
                     description: |-
-                      How many recoveries are begun within any hour at most without a person; after that the next
-                      waits as with `Confirm`. Live.
+                      Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with
+                      `Confirm`. Defaults to 1. Changing it does not restart Pods.
                     format: int32
                     maximum: 16.0
                     minimum: 0.0
@@ -1112,9 +1152,9 @@ spec:
                   policy:
                     default: Automatic
                     description: |-
-                      `Automatic` acts alone only when nothing that was acknowledged can be missing, and otherwise
-                      waits as `Confirm` does: for the annotation `kvorum.dev/confirm-recovery` with the name of the
-                      plan in `status.recovery`. `Manual` only reports. Live.
+                      `Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise
+                      behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to
+                      `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.
                     enum:
                     - Automatic
                     - Confirm
@@ -1122,16 +1162,16 @@ spec:
                     type: string
                   source:
                     description: |-
-                      The name of the member whose disk is to be begun anew with, of those that hold all that others
-                      know to be committed; without it the one with the longest log. Live.
+                      Member to rebuild the cluster from. Its log must contain every entry that the other survivors know is
+                      committed. Defaults to the survivor with the longest log. Changing it does not restart Pods.
                     maxLength: 63
                     minLength: 1
                     nullable: true
                     type: string
                   treatAsLost:
                     description: |-
-                      Names of members that do not answer and of which a person knows that they do not come back.
-                      They are stopped where they can be reached; their disks are kept. Live.
+                      Names of unreachable members that you know will not return. Recovery stops them if possible and keeps
+                      their PVCs. Empty by default. Changing it does not trigger a rolling update.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -1141,7 +1181,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .source
-                  messageExpression: '''spec.recovery.source is '' + self.source + '': it stands in spec.recovery.treatAsLost too; a member that is lost cannot be the source'''
+                  messageExpression: '''spec.recovery.source is '' + self.source + '': must not also be listed in spec.recovery.treatAsLost'''
                   reason: FieldValueInvalid
                   rule: '!has(self.source) || !has(self.treatAsLost) || !(self.source in self.treatAsLost)'
               replacement:
@@ -1150,17 +1190,19 @@ spec:
                   maxPerHour: 3
                   onDrain: Wait
                   unhealthyAfterSeconds: 300
-                description: When a member that has failed is replaced by a new one.
+                description: |-
+                  Automatic replacement of failed members. The new member gets a new name and PVC. The old PVC is
+                  quarantined (see `storage.retention.quarantineHours`).
                 properties:
                   enabled:
                     default: true
-                    description: Whether failed members are replaced without anybody asking. Live.
+                    description: Whether to replace failed members automatically. Defaults to true. Changing it does not restart Pods.
                     type: boolean
                   maxPerHour:
                     default: 3
                     description: |-
-                      How many members are replaced within any hour at most: a fault that fells one after another
-                      needs a person. Learners, which have no vote yet, are counted apart. Live.
+                      Maximum number of replacements in any hour, to contain a recurring fault. Learners are counted
+                      separately. Defaults to 3. Changing it does not restart Pods.
                     format: int32
                     maximum: 16.0
                     minimum: 1.0
@@ -1168,9 +1210,9 @@ spec:
                   onDrain:
                     default: Wait
                     description: |-
-                      What becomes of a member whose node is drained, when its disk can be used on that node only:
-                      `Wait` has it wait for the node, unless it is a learner, `Migrate` brings a new member on another
-                      node. A cordon alone moves nobody. Live.
+                      What to do when a member with a node-local volume is drained. `Wait` (default) waits for the node,
+                      unless the member is a learner. `Migrate` replaces the member on another node. Cordoning alone moves
+                      no member. Changing it does not restart Pods.
                     enum:
                     - Wait
                     - Migrate
@@ -1178,8 +1220,8 @@ spec:
                   unhealthyAfterSeconds:
                     default: 300
                     description: |-
-                      Seconds after which a member has failed that the leader has no contact with. One whose disk
-                      is gone, or that says its disk cannot be trusted, has failed at once. Live.
+                      Seconds without contact with the leader before a member counts as failed. A member with a missing or
+                      corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
                     format: int32
                     maximum: 86400.0
                     minimum: 10.0
@@ -1188,8 +1230,8 @@ spec:
               replicas:
                 default: 3
                 description: |-
-                  How many voting members the cluster has. Odd numbers serve best: a fourth member lets no
-                  further failure be survived. Live: members join or leave one at a time.
+                  Number of voting members. Prefer an odd number: four members tolerate no more failures than three.
+                  Defaults to 3. Changing it adds or removes members one at a time, without a rolling update.
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
@@ -1197,8 +1239,9 @@ spec:
               snapshotCount:
                 default: 10000
                 description: |-
-                  Applied entries after which a member makes a checkpoint of its state and lets the log
-                  before it go. Fewer mean less to replay at a start and more writing. Rolling.
+                  Number of applied entries after which a member takes a snapshot and truncates its Raft log. Lower
+                  values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling
+                  update.
                 format: int64
                 maximum: 100000000.0
                 minimum: 1.0
@@ -1211,10 +1254,10 @@ spec:
                     quarantineHours: 168
                     quarantineMax: 8
                   size: 5Gi
-                description: Where the members keep their data.
+                description: Persistent storage. Each member has one PVC.
                 properties:
                   className:
-                    description: The storage class of the disks; without it the default class of Kubernetes. Immutable.
+                    description: StorageClass of the PVCs. Defaults to the Kubernetes default class. Immutable.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1225,13 +1268,13 @@ spec:
                       onScaleIn: Retain
                       quarantineHours: 168
                       quarantineMax: 8
-                    description: What becomes of disks that are no longer needed. Live.
+                    description: Retention of PVCs that are no longer in use.
                     properties:
                       onDelete:
                         default: Retain
                         description: |-
-                          When the cluster is deleted: `Retain` keeps the disks, and a cluster created again under
-                          the same name takes them over; `Delete` deletes them. Live.
+                          What happens to the PVCs when you delete the cluster. `Retain` (default) keeps them, and a new cluster
+                          with the same name adopts them. `Delete` deletes them. Changing it does not restart Pods.
                         enum:
                         - Retain
                         - Delete
@@ -1239,8 +1282,8 @@ spec:
                       onScaleIn:
                         default: Retain
                         description: |-
-                          When a member leaves because `replicas` became smaller: `Retain` keeps its disk, which no
-                          later member uses; `Delete` deletes it. Live.
+                          What happens to a member's PVC on scale-in. `Retain` (default) keeps it but never reuses it. `Delete`
+                          deletes it. Changing it does not restart Pods.
                         enum:
                         - Retain
                         - Delete
@@ -1248,15 +1291,17 @@ spec:
                       quarantineHours:
                         default: 168
                         description: |-
-                          Hours for which the disk of a member that was replaced or moved is kept; `status.quarantined` lists
-                          them. None is deleted while a member does not serve. Live.
+                          Hours to keep the PVC of a replaced or migrated member (see `status.quarantined`). None is deleted
+                          while a member is unhealthy. Defaults to 168 (7 days). Changing it does not restart Pods.
                         format: int32
                         maximum: 8760.0
                         minimum: 1.0
                         type: integer
                       quarantineMax:
                         default: 8
-                        description: How many such disks are kept at most; of more the oldest goes. Live.
+                        description: |-
+                          Maximum number of quarantined PVCs. The oldest is deleted first. Defaults to 8. Changing it does not
+                          restart Pods.
                         format: int32
                         maximum: 32.0
                         minimum: 1.0
@@ -1265,23 +1310,24 @@ spec:
                   size:
                     default: 5Gi
                     description: |-
-                      The size of a member's disk, as a Kubernetes quantity such as `8Gi`. It may grow, never
-                      shrink. Live where the storage class lets volumes grow, NewMembersOnly elsewhere.
+                      Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi` and cannot be decreased. An increase
+                      expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members.
+                      Changing it does not trigger a rolling update.
                     maxLength: 20
                     minLength: 1
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.storage.size is '' + self + '': a disk cannot shrink; it must be '' + oldSelf + '' or more'''
+                    - messageExpression: '''spec.storage.size is '' + self + '': volumes cannot shrink; use '' + oldSelf + '' or more'''
                       reason: FieldValueInvalid
                       rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
-                    - messageExpression: '''spec.storage.size is '' + self + '': must be more than nothing, such as 8Gi'''
+                    - messageExpression: '''spec.storage.size is '' + self + '': must be greater than zero, such as 8Gi'''
                       reason: FieldValueInvalid
                       rule: quantity(self).isGreaterThan(quantity('0'))
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .className
-                  messageExpression: '''spec.storage.className is '' + (has(self.className) ? self.className : ''not set'') + '': it cannot change after creation; put back '' + (has(oldSelf.className) ? oldSelf.className : ''no value'')'
+                  messageExpression: '''spec.storage.className is '' + (has(self.className) ? self.className : ''not set'') + '': the field is immutable; revert it to '' + (has(oldSelf.className) ? oldSelf.className : ''no value'')'
                   reason: FieldValueForbidden
                   rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
               timing:
@@ -1289,13 +1335,14 @@ spec:
                   electionTimeoutMs: 1000
                   heartbeatIntervalMs: 100
                   mode: Fixed
-                description: Heartbeat and election timeout, for the network that the members share. Rolling.
+                description: Raft heartbeat interval and election timeout. Tune them to the latency between members.
                 properties:
                   electionTimeoutMs:
                     default: 1000
                     description: |-
-                      Milliseconds without a heartbeat after which a member calls an election: about ten round
-                      trips, at least five heartbeats, at most 50000. Rolling.
+                      Time without a heartbeat before a follower starts an election, in milliseconds. Use about ten times
+                      the round-trip time, and at least five heartbeat intervals. Defaults to 1000. Changing it triggers a
+                      rolling update.
                     format: int32
                     maximum: 50000.0
                     minimum: 5.0
@@ -1303,8 +1350,8 @@ spec:
                   heartbeatIntervalMs:
                     default: 100
                     description: |-
-                      Milliseconds between two heartbeats of the leader: about the longest round trip between
-                      two members. Rolling.
+                      Interval between leader heartbeats, in milliseconds. Use about the longest round-trip time between
+                      members. Defaults to 100. Changing it triggers a rolling update.
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
@@ -1312,11 +1359,11 @@ spec:
                   mode:
                     default: Fixed
                     description: |-
-                      `Fixed`: the members run with the two fields below. `Auto`: they begin with them, and the
-                      operator sets others when these are too short for the round trips between the members, or twice
-                      as long as suits: never under 100 and 1000 ms, at most once a day, and only while all members
-                      are healthy. What it has set is in `status.timing` and holds from then on, whatever the two
-                      fields say, until the mode is `Fixed` again. Live.
+                      `Fixed` (default) uses `heartbeatIntervalMs` and `electionTimeoutMs`. `Auto` starts with them, then
+                      adjusts them if they are too short for the measured round-trip time or twice as long as needed.
+                      Adjustments happen at most once a day, require all members to be healthy, and never go below 100 and
+                      1000 ms. They appear in `status.timing` and override the spec until you return to `Fixed`. A rolling
+                      update follows only if the effective values change.
                     enum:
                     - Fixed
                     - Auto
@@ -1331,93 +1378,39 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: What the cluster is, as the operator last saw it.
+            description: Most recently observed state of the cluster. Only the operator writes it.
             nullable: true
             properties:
               clusterId:
-                description: Identity of the cluster in hex. Once it is set the cluster is formed, for ever.
+                description: Cluster ID in hexadecimal. Set when bootstrap completes and never changed.
                 maxLength: 16
                 nullable: true
                 type: string
               conditions:
-                description: Ready, Available, Progressing, Degraded, MembershipDrift, QuorumLost, Recovery and DataLost.
+                description: Standard Kubernetes conditions.
                 items:
-                  description: One aspect of the cluster's state, in the shape of `metav1.Condition`.
+                  description: One aspect of the cluster state, in the shape of `metav1.Condition`.
                   properties:
                     lastTransitionTime:
                       description: When `status` last changed.
                       format: date-time
                       type: string
                     message:
-                      description: Why, in words.
+                      description: Human-readable explanation.
                       maxLength: 4096
                       type: string
                     observedGeneration:
                       default: 0
-                      description: The generation of the spec that this speaks of.
+                      description: Generation of the spec that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, in one word of a closed list.
-                      enum:
-                      - AsSpecified
-                      - QuorumHealthy
-                      - QuorumLost
-                      - NotFormed
-                      - Forming
-                      - ScalingOut
-                      - ScalingIn
-                      - Rolling
-                      - Halted
-                      - DowngradeRefused
-                      - VersionSkew
-                      - RestoringMember
-                      - Replacing
-                      - Maintaining
-                      - WaitingForSafety
-                      - Settled
-                      - MemberUnhealthy
-                      - DiskMissing
-                      - NoSpace
-                      - MembershipDrift
-                      - InvalidSpec
-                      - ForeignDisks
-                      - DiscoveryTokenUnknown
-                      - DiscoveryTokenUsed
-                      - DiscoverySizeWrong
-                      - DiscoveryAway
-                      - RecordsIncomplete
-                      - DuplicateName
-                      - FoundingDiskLost
-                      - FoundingRefused
-                      - DataLost
-                      - Paused
-                      - Hibernating
-                      - Hibernated
-                      - Waking
-                      - Deleting
-                      - StaleView
-                      - Suspected
-                      - Reviving
-                      - AwaitingUnknown
-                      - Holding
-                      - AwaitingConfirmation
-                      - ManualOnly
-                      - RecoveryRefused
-                      - Fencing
-                      - Rebuilding
-                      - Regrowing
-                      - MemberCorrupt
-                      - NoMajority
-                      - ClocksAgree
-                      - ClocksDiffer
-                      - TimingFits
-                      - HeartbeatTooShort
-                      - ElectionTooShort
-                      - EvenSize
+                      description: Machine-readable reason in CamelCase. Later releases may add reasons.
+                      maxLength: 1024
+                      minLength: 1
                       type: string
                     status:
-                      description: Whether it holds; `Unknown` when the operator's view is too old to say.
+                      description: Status of the condition. `Unknown` if the operator's view is stale.
                       enum:
                       - 'True'
                       - 'False'
@@ -1425,24 +1418,14 @@ spec:
                       type: string
                     type:
                       description: |-
-                        `Ready` (all is as the spec says), `Available` (a majority serves), `Progressing` (the
-                        operator changes something), `Degraded` (something needs attention), `MembershipDrift` (the
-                        cluster has members that the operator did not make), `QuorumLost` (no majority serves),
-                        `Recovery` (the cluster is brought back after so many disks were lost that no majority can
-                        come together), or `DataLost` (no disk is left).
-                      enum:
-                      - Ready
-                      - Available
-                      - Progressing
-                      - Degraded
-                      - MembershipDrift
-                      - QuorumLost
-                      - Recovery
-                      - DataLost
-                      - DataDiffers
-                      - ClockSkew
-                      - TimingMismatch
-                      - EvenSize
+                        `Ready` (healthy and matching the spec), `Available` (a quorum is serving), `Progressing` (an
+                        operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator
+                        did not create), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is
+                        left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is
+                        too short for the network), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the
+                        desired feature level). Later releases may add types.
+                      maxLength: 316
+                      minLength: 1
                       type: string
                   required:
                   - lastTransitionTime
@@ -1457,41 +1440,46 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               epoch:
-                description: |-
-                  Which life of the cluster this is: its recoveries so far, and the plan of the last one. Absent
-                  for a cluster that was never recovered.
+                description: 'Recovery epoch: the number of recoveries and the ID of the last plan. Absent if there was none.'
                 maxLength: 64
                 nullable: true
                 type: string
+              featureLevel:
+                description: Feature level of the cluster. At 0, members can roll back to Kvorum 0.1. Level 1 needs 0.2 or later.
+                format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
+                nullable: true
+                type: integer
               founding:
-                description: How far the first members are on their way to a cluster; absent once it is formed.
+                description: Bootstrap progress. Absent once bootstrap completes.
                 nullable: true
                 properties:
                   attempt:
                     default: 0
                     description: |-
-                      How often it was begun. With a discovery service of the operator's own, a disk that is lost on the
-                      way begins it again with a new token.
+                      Bootstrap attempt number. With operator-managed discovery, losing a volume during bootstrap starts a
+                      new attempt with a new token.
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   by:
-                    description: The discovery token in use, or the domain of the DNS records.
+                    description: Discovery token or DNS domain in use.
                     maxLength: 1280
                     nullable: true
                     type: string
                   leave:
-                    description: |-
-                      The disks that were given leave to found the cluster. A disk that is wiped afterwards is another
-                      one, and founds nothing by itself.
+                    description: Bootstrap grants. A wiped volume gets a new ID, so it cannot bootstrap an empty cluster by accident.
                     items:
-                      description: Leave to found the cluster.
+                      description: A bootstrap grant for one data directory.
                       properties:
                         disk:
-                          description: The disk, by the name that the member shows.
+                          description: ID of the member's data directory.
                           maxLength: 64
                           type: string
                         member:
-                          description: The member whose disk it is.
+                          description: Name of the member.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -1503,21 +1491,21 @@ spec:
                     type: array
                 type: object
               history:
-                description: The last operations, the newest first; the one in progress has no end yet.
+                description: Recent operations, newest first.
                 items:
-                  description: An operation that was begun, and when it ended.
+                  description: A current or past operation.
                   properties:
                     began:
-                      description: Time is a wrapper around time.Time which supports correct marshaling to YAML and JSON.  Wrappers are provided for many of the factory methods that the time package offers.
+                      description: When the operation started.
                       format: date-time
                       type: string
                     ended:
-                      description: When there was nothing left to do of it, or something else began; absent while it goes on.
+                      description: When the operation completed or was superseded. Absent while it is in progress.
                       format: date-time
                       nullable: true
                       type: string
                     kind:
-                      description: The kinds of operation.
+                      description: Type of operation, as in `status.operation.kind`.
                       enum:
                       - Form
                       - ScaleOut
@@ -1532,16 +1520,16 @@ spec:
                       - Delete
                       type: string
                     member:
-                      description: The member that it began with.
+                      description: First affected member.
                       maxLength: 253
                       nullable: true
                       type: string
                     reason:
-                      description: Why it was begun, in words.
+                      description: Why the operation started.
                       maxLength: 1024
                       type: string
                     seconds:
-                      description: How long it took, in seconds.
+                      description: Duration, in seconds.
                       format: int64
                       nullable: true
                       type: integer
@@ -1553,69 +1541,67 @@ spec:
                 maxItems: 10
                 type: array
               image:
-                description: 'The image of the members while `spec.image` names none: the one that the operator had when the cluster was formed.'
+                description: 'Image used while `spec.image` is unset: the operator''s default when the cluster was created.'
                 maxLength: 1024
                 nullable: true
                 type: string
               kvorumVersion:
-                description: The oldest release of Kvorum that all members have run together. No roll goes back behind it.
+                description: Oldest Kvorum release among the members. Rollback is limited by `featureLevel`, not by this field.
                 maxLength: 64
                 nullable: true
                 type: string
               leader:
-                description: The name of the member that leads.
+                description: Name of the Raft leader.
                 maxLength: 253
                 nullable: true
                 type: string
               members:
-                description: The members, in the order of their ordinals.
+                description: Members, sorted by ordinal.
                 items:
-                  description: One member of the cluster.
+                  description: Observed state of one member.
                   properties:
                     claim:
-                      description: Its disk.
+                      description: Name of the member's PVC.
                       maxLength: 253
                       nullable: true
                       type: string
                     health:
                       description: |-
-                        `Healthy`: it serves, having heard from a majority. `Unhealthy`: it does not, and says so
-                        or is known to be down. `Unknown`: it does not answer.
+                        `Healthy`: serving and in contact with a quorum. `Unhealthy`: reports that it cannot serve, or is
+                        known to be down. `Unknown`: not responding.
                       enum:
                       - Healthy
                       - Unhealthy
                       - Unknown
                       type: string
                     id:
-                      description: The member's identity in hex, once it has one.
+                      description: Member ID in hexadecimal, once assigned.
                       maxLength: 16
                       nullable: true
                       type: string
                     leader:
                       default: false
-                      description: Whether it leads.
+                      description: Whether the member is the leader.
                       type: boolean
                     name:
-                      description: The member's name; its Pod and its disk are named alike.
+                      description: Name of the member, its Pod and its PVC.
                       maxLength: 253
                       minLength: 1
                       type: string
                     node:
-                      description: The node it runs on.
+                      description: Node that runs the Pod.
                       maxLength: 253
                       nullable: true
                       type: string
                     role:
-                      description: |-
-                        `Voter`, `Learner`, or `Unlisted` for one that is not in the list of members (yet, or any
-                        more).
+                      description: Raft role. `Unlisted` means the member has not been added yet or was removed.
                       enum:
                       - Voter
                       - Learner
                       - Unlisted
                       type: string
                     state:
-                      description: '`InStep`, `CatchingUp`, `Starting`, `Stopping`, or `Stopped`.'
+                      description: Lifecycle state. `InStep` means in sync with the leader.
                       enum:
                       - InStep
                       - CatchingUp
@@ -1624,19 +1610,19 @@ spec:
                       - Stopped
                       type: string
                     unhealthySince:
-                      description: Since when it has not been seen to serve; absent while it does, and while the cluster hibernates.
+                      description: When the member stopped serving. Absent while it is healthy or the cluster is hibernated.
                       format: date-time
                       nullable: true
                       type: string
                     unreachableSince:
                       description: |-
-                        Since when a leader has had no contact with it; absent while it has, while nobody leads, and while the
-                        member could not come: it waits for a node, or ends again and again with settings that nobody serves with.
+                        When the leader lost contact with the member. Absent if there is no leader, or if the member is
+                        waiting for a node or crash-looping with settings that no healthy member uses.
                       format: date-time
                       nullable: true
                       type: string
                     version:
-                      description: The version it runs.
+                      description: etcd API version that the member reports.
                       maxLength: 64
                       nullable: true
                       type: string
@@ -1653,23 +1639,24 @@ spec:
                 x-kubernetes-list-type: map
               nextOrdinal:
                 default: 0
-                description: The ordinal that the next new member gets; names are never used again.
+                description: Ordinal of the next new member. Member names are never reused.
                 format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
                 type: integer
               observedGeneration:
                 default: 0
-                description: The generation of the spec that this status speaks of; -1 before the operator first looked.
+                description: Generation of the spec that this status describes; -1 before the first reconcile.
                 format: int64
                 type: integer
               operation:
-                description: What the operator is about now; absent when there is nothing to do.
+                description: Operation in progress. Absent when the operator is idle.
                 nullable: true
                 properties:
                   kind:
                     description: |-
-                      `Form`, `ScaleOut`, `ScaleIn`, `Roll`, `Restore` (of a member that was gone), `Maintain`,
-                      `Replace` (of a member that has failed or is to move), `Recover` (of the cluster, a majority of
-                      its disks being lost), `Hibernate`, `Wake`, or `Delete`.
+                      Type of operation. `Form` is bootstrap, `Roll` is a rolling update, `Restore` recreates a member's
+                      Pod, `Maintain` updates owned resources, and `Recover` is disaster recovery.
                     enum:
                     - Form
                     - ScaleOut
@@ -1684,26 +1671,26 @@ spec:
                     - Delete
                     type: string
                   member:
-                    description: The member that it is about.
+                    description: Affected member.
                     maxLength: 253
                     nullable: true
                     type: string
                   reason:
                     default: ''
-                    description: Why that step, in words.
+                    description: Why the step is needed.
                     maxLength: 1024
                     type: string
                   startedAt:
-                    description: When this kind of operation began.
+                    description: When the operation started.
                     format: date-time
                     nullable: true
                     type: string
                   step:
-                    description: The step in progress, in words.
+                    description: Current step.
                     maxLength: 1024
                     type: string
                   waitingOn:
-                    description: What the step waits for, in words; absent when nothing holds it.
+                    description: What the step is waiting for. Absent if it is not blocked.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -1712,29 +1699,29 @@ spec:
                 - step
                 type: object
               pendingChanges:
-                description: What is asked for in the spec and is not yet everywhere.
+                description: Requested changes that have not reached every member.
                 items:
-                  description: What is asked for and has not reached every member.
+                  description: A requested change that has not reached every member.
                   properties:
                     because:
-                      description: Why it does not reach them, where it will not without help; absent while it is on its way.
+                      description: Why the change is blocked. Absent while it is progressing.
                       maxLength: 1024
                       nullable: true
                       type: string
                     field:
-                      description: The field, such as `spec.timing.electionTimeoutMs`, or the annotation.
+                      description: Changed field or annotation, such as `spec.timing.electionTimeoutMs`.
                       maxLength: 253
                       type: string
                     members:
                       default: []
-                      description: The members that do not have it yet.
+                      description: Members that do not have the change yet.
                       items:
                         maxLength: 253
                         type: string
                       maxItems: 64
                       type: array
                     wanted:
-                      description: What it should be, as JSON.
+                      description: Desired value, as JSON.
                       maxLength: 1024
                       type: string
                   required:
@@ -1744,9 +1731,7 @@ spec:
                 maxItems: 64
                 type: array
               phase:
-                description: |-
-                  One word for where the cluster stands, for people; programs read the conditions. One of
-                  Pending, Forming, Running, Changing, Degraded, Unavailable, Refused, Halted, Paused, Hibernated, Deleting.
+                description: Summary of the cluster state, for display. Use the conditions in automation.
                 enum:
                 - Pending
                 - Forming
@@ -1763,25 +1748,25 @@ spec:
                 nullable: true
                 type: string
               quarantined:
-                description: Disks of members that were replaced, the oldest first.
+                description: Retained PVCs of replaced members, oldest first.
                 items:
-                  description: The disk of a member that was replaced.
+                  description: The retained PVC of a replaced member.
                   properties:
                     holds:
-                      description: What it holds, in words.
+                      description: Description of the contents.
                       maxLength: 1024
                       type: string
                     name:
-                      description: The disk, named as its member was.
+                      description: Name of the PVC and its former member.
                       maxLength: 253
                       minLength: 1
                       type: string
                     since:
-                      description: Since when its member counts as failed.
+                      description: When the member was declared failed.
                       format: date-time
                       type: string
                     until:
-                      description: When it goes; earlier when there are more than `storage.retention.quarantineMax`.
+                      description: When the PVC will be deleted, unless `spec.storage.retention.quarantineMax` is exceeded first.
                       format: date-time
                       type: string
                   required:
@@ -1796,41 +1781,43 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               readyMembers:
-                description: Voting members in health and in step, of those wanted, such as `2/3`.
+                description: Healthy, in-sync voters out of the desired number, such as `2/3`.
                 maxLength: 16
                 nullable: true
                 type: string
               recovery:
-                description: What a recovery is decided on, the one in progress, and those that were.
+                description: Disaster recovery state and history.
                 nullable: true
                 properties:
                   history:
-                    description: The last recoveries, the newest at the end.
+                    description: Recent recoveries, newest last.
                     items:
-                      description: A recovery that was begun.
+                      description: A started or completed recovery.
                       properties:
                         at:
-                          description: When the cluster began anew.
+                          description: When the cluster was rebuilt.
                           format: date-time
                           type: string
                         automatic:
                           default: false
-                          description: Nobody was asked.
+                          description: Whether the recovery ran without manual approval.
                           type: boolean
                         plan:
+                          description: ID of the plan.
                           maxLength: 40
                           type: string
                         source:
+                          description: Member that the cluster was rebuilt from.
                           maxLength: 253
                           type: string
                         verdict:
-                          description: Whether something that was acknowledged can be missing after a recovery.
+                          description: Whether acknowledged writes may have been lost.
                           enum:
                           - Lossless
                           - LossPossible
                           type: string
                         wholeAt:
-                          description: When it was whole again.
+                          description: When the cluster was fully recovered.
                           format: date-time
                           nullable: true
                           type: string
@@ -1843,13 +1830,15 @@ spec:
                     maxItems: 16
                     type: array
                   lastPosition:
-                    description: Where the source of the last recovery stood. No later recovery goes back behind it.
+                    description: Log position of the last recovery's source. Later recoveries never start from an earlier position.
                     nullable: true
                     properties:
                       index:
+                        description: Raft log index.
                         format: int64
                         type: integer
                       term:
+                        description: Raft term.
                         format: int64
                         type: integer
                     required:
@@ -1857,37 +1846,36 @@ spec:
                     - term
                     type: object
                   managedSince:
-                    description: |-
-                      Since when the servers of all members are known to refuse changes of the membership by anybody
-                      but the operator; absent while somebody else may change it.
+                    description: Time since which all members accept membership changes only from the operator. Absent otherwise.
                     format: date-time
                     nullable: true
                     type: string
                   membership:
-                    description: The members as the cluster listed them last while a majority served.
+                    description: Last membership observed while the cluster had quorum.
                     nullable: true
                     properties:
                       changing:
-                        description: The operator has begun a change of it and not yet seen it end.
+                        description: Whether the operator started a membership change that it has not seen complete.
                         type: boolean
                       index:
-                        description: The entry of the log with which they last changed.
+                        description: Log index of the last membership change.
                         format: int64
                         type: integer
                       learners:
-                        description: Those that do not vote yet.
+                        description: Non-voting members.
                         items:
-                          description: A member by its name and its identity in hex.
+                          description: A member in the recorded membership.
                           properties:
                             id:
+                              description: Member ID in hexadecimal.
                               maxLength: 16
                               type: string
                             name:
-                              description: Empty for one that never started and that the operator did not make.
+                              description: Name of the member. Empty if it never started and the operator did not create it.
                               maxLength: 253
                               type: string
                             volume:
-                              description: 'What its disk is on: a copy put in its place is another one.'
+                              description: Identity of the backing volume. Used to detect a volume that was replaced by a copy.
                               maxLength: 253
                               nullable: true
                               type: string
@@ -1898,32 +1886,33 @@ spec:
                         maxItems: 64
                         type: array
                       managed:
-                        description: |-
-                          Before this was listed the servers had begun to refuse changes by anybody but the operator, and
-                          nothing has ended that since.
+                        description: Whether only the operator could have changed the membership since this record was taken.
                         type: boolean
                       nextOrdinal:
                         default: 0
-                        description: 'The ordinal that the next new member was to get: who knows of later ones is newer than this.'
+                        description: Next member ordinal at the time of this record. Used to detect a stale record.
                         format: int32
+                        maximum: 2147483647.0
+                        minimum: -2147483648.0
                         type: integer
                       unsynced:
-                        description: Members run without syncing what they write, or may do so.
+                        description: Whether members may be running without fsync.
                         type: boolean
                       voters:
-                        description: Those that vote.
+                        description: Voting members.
                         items:
-                          description: A member by its name and its identity in hex.
+                          description: A member in the recorded membership.
                           properties:
                             id:
+                              description: Member ID in hexadecimal.
                               maxLength: 16
                               type: string
                             name:
-                              description: Empty for one that never started and that the operator did not make.
+                              description: Name of the member. Empty if it never started and the operator did not create it.
                               maxLength: 253
                               type: string
                             volume:
-                              description: 'What its disk is on: a copy put in its place is another one.'
+                              description: Identity of the backing volume. Used to detect a volume that was replaced by a copy.
                               maxLength: 253
                               nullable: true
                               type: string
@@ -1938,58 +1927,58 @@ spec:
                     - voters
                     type: object
                   plan:
-                    description: The plan, from the time it can be made until the cluster serves again.
+                    description: Current recovery plan. Removed when the cluster serves again.
                     nullable: true
                     properties:
                       absent:
-                        description: The voters whose disks are lost or not known of.
+                        description: Voters whose volumes are lost or unreachable.
                         items:
                           maxLength: 253
                           type: string
                         maxItems: 64
                         type: array
                       begun:
-                        description: 'Absent while it may still be called off: since then it is carried out.'
+                        description: When execution started. Until then, the plan can still be canceled.
                         format: date-time
                         nullable: true
                         type: string
                       epoch:
-                        description: The life of the cluster that begins with it.
+                        description: Epoch that this recovery starts.
                         maxLength: 64
                         type: string
                       givenUp:
-                        description: What the cluster will not have, although a disk that is left has it. The disks are kept.
+                        description: Data on surviving volumes that the recovery discards. The PVCs are kept.
                         items:
                           maxLength: 1024
                           type: string
                         maxItems: 64
                         type: array
                       id:
-                        description: |-
-                          Its name: what the annotation `kvorum.dev/confirm-recovery` has to say. Another plan has
-                          another name.
+                        description: Plan ID. Set the annotation `kvorum.dev/confirm-recovery` to it to approve this exact plan.
                         maxLength: 40
                         type: string
                       source:
-                        description: The member that the cluster begins anew with.
+                        description: Member to rebuild the cluster from.
                         maxLength: 253
                         type: string
                       survivors:
-                        description: The members whose disks are left, with what these hold.
+                        description: Members with surviving volumes, and their log positions.
                         items:
-                          description: A disk that is left, and what it holds.
+                          description: A surviving volume and its log position.
                           properties:
                             checksum:
-                              description: '`ok`, or what is wrong with it.'
+                              description: 'Result of the integrity check: `ok`, or a description of the corruption.'
                               maxLength: 1024
                               type: string
                             committed:
-                              description: The last entry that it knows to be committed.
+                              description: Last entry that the member knows is committed.
                               properties:
                                 index:
+                                  description: Raft log index.
                                   format: int64
                                   type: integer
                                 term:
+                                  description: Raft term.
                                   format: int64
                                   type: integer
                               required:
@@ -1997,12 +1986,14 @@ spec:
                               - term
                               type: object
                             last:
-                              description: The last entry of its log.
+                              description: Last entry in the member's log.
                               properties:
                                 index:
+                                  description: Raft log index.
                                   format: int64
                                   type: integer
                                 term:
+                                  description: Raft term.
                                   format: int64
                                   type: integer
                               required:
@@ -2010,6 +2001,7 @@ spec:
                               - term
                               type: object
                             member:
+                              description: Name of the member.
                               maxLength: 253
                               type: string
                           required:
@@ -2021,17 +2013,17 @@ spec:
                         maxItems: 64
                         type: array
                       token:
-                        description: Leave to begin anew, for the source's disk as it is, once.
+                        description: Single-use recovery token, valid only for the current state of the source's data directory.
                         maxLength: 253
                         type: string
                       verdict:
-                        description: '`Lossless`: nothing that was acknowledged can be missing. `LossPossible`: something may.'
+                        description: '`Lossless`: all acknowledged writes survive. `LossPossible`: some may be lost.'
                         enum:
                         - Lossless
                         - LossPossible
                         type: string
                       why:
-                        description: Why something may be missing.
+                        description: Reasons why writes may be lost.
                         items:
                           maxLength: 1024
                           type: string
@@ -2046,29 +2038,29 @@ spec:
                     - verdict
                     type: object
                   since:
-                    description: Since when no majority serves; absent while one does.
+                    description: When quorum was lost. Absent while the cluster has quorum.
                     format: date-time
                     nullable: true
                     type: string
                 type: object
               replaced:
-                description: The members that failed and were replaced last, the newest at the end. Their disks are kept.
+                description: Recently replaced members, newest last.
                 items:
                   description: A member that failed and was replaced.
                   properties:
                     at:
-                      description: When it was taken off the list of members.
+                      description: When the member was removed.
                       format: date-time
                       type: string
                     because:
-                      description: Why, in words.
+                      description: Why the member was replaced.
                       maxLength: 1024
                       type: string
                     learner:
-                      description: It had no vote yet. `spec.replacement.maxPerHour` counts such members apart from the others.
+                      description: Whether it was a learner. `spec.replacement.maxPerHour` counts learners separately.
                       type: boolean
                     member:
-                      description: Its name, which its disk bears as well.
+                      description: Name of the member and its PVC.
                       maxLength: 253
                       type: string
                   required:
@@ -2080,29 +2072,35 @@ spec:
                 type: array
               replicas:
                 default: 0
-                description: Voting members that the cluster has now; what `kubectl scale` and autoscalers read.
+                description: Current number of voting members, as reported by the scale subresource.
                 format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
                 type: integer
               selector:
-                description: The label selector of the members' Pods.
+                description: Label selector of the member Pods.
                 maxLength: 512
                 nullable: true
                 type: string
               timing:
-                description: In timing mode Auto, what the operator has set; absent while the spec's own values hold.
+                description: Raft timing chosen in `Auto` mode. Absent while the values in the spec apply.
                 nullable: true
                 properties:
                   decidedAt:
-                    description: When they were decided on; they stay for a day at least.
+                    description: When the values were chosen. They apply for at least a day.
                     format: date-time
                     type: string
                   electionTimeoutMs:
-                    description: Milliseconds.
+                    description: Election timeout, in milliseconds.
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                   heartbeatIntervalMs:
-                    description: Milliseconds.
+                    description: Heartbeat interval, in milliseconds.
                     format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
                     type: integer
                 required:
                 - decidedAt
@@ -2110,7 +2108,7 @@ spec:
                 - heartbeatIntervalMs
                 type: object
               version:
-                description: The version that the members run; empty while they differ.
+                description: etcd API version that the members report. Absent while they differ.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -2121,10 +2119,10 @@ spec:
         title: KvorumCluster
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name is %s, %d characters: must be at most 40, since members and Services are named after it''.format([self.metadata.name, self.metadata.name.size()])'
+        - messageExpression: '''metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it''.format([self.metadata.name, self.metadata.name.size()])'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40
-        - messageExpression: '''metadata.name is '' + self.metadata.name + '': must begin with a letter and hold only lower-case letters, digits and dashes, since it becomes a DNS label'''
+        - messageExpression: '''metadata.name is '' + self.metadata.name + '': must be a DNS label (lowercase letters, digits and dashes, starting with a letter)'''
           reason: FieldValueInvalid
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
     served: true
@@ -2166,10 +2164,8 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-
 ---
-# To know a drained or lost node, and whether volumes can grow. Without it a cluster goes on as if nodes
-# were never drained, and disks keep their size.
+# Required to detect drained or lost nodes and to expand volumes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -2190,7 +2186,6 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]
-
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -2209,7 +2204,6 @@ rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters, kvorumclusters/status, kvorumclusters/scale]
     verbs: [get, list, watch]
-
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -2247,7 +2241,6 @@ subjects:
   - kind: ServiceAccount
     name: kvorum-operator
     namespace: kvorum-system
-
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -2267,9 +2260,8 @@ subjects:
   - kind: ServiceAccount
     name: kvorum-operator
     namespace: kvorum-system
-
 ---
-# In the operator's own namespace: the Lease that says which replica works.
+# Leader election in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -2285,7 +2277,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, patch]
-
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -2306,7 +2297,6 @@ subjects:
   - kind: ServiceAccount
     name: kvorum-operator
     namespace: kvorum-system
-
 ---
 apiVersion: v1
 kind: Service
@@ -2356,7 +2346,7 @@ spec:
         app.kubernetes.io/part-of: kvorum
     spec:
       serviceAccountName: kvorum-operator
-      # Long enough to finish the step in hand and to give the Lease back.
+      # Allows time to finish the current reconcile and release the Lease.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -2421,10 +2411,9 @@ spec:
 
 ---
 # Generated by `kvorum-operator crds`; do not edit.
-
 ---
-# A cluster whose spec.deletionProtection is true is not deleted, by nobody and by no deletion of its namespace; only with the
-# KvorumCluster kind itself, which Kubernetes asks nobody about.
+# Rejects deletion of a cluster with spec.deletionProtection, including through namespace deletion.
+# Deleting the CRD bypasses this policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2448,9 +2437,8 @@ spec:
       messageExpression: "'KvorumCluster ' + oldObject.metadata.name + ' has spec.deletionProtection: true: set it to false to delete it'"
       message: "spec.deletionProtection is true: set it to false to delete the KvorumCluster"
       reason: Forbidden
-
 ---
-# Whoever writes an even size is told what it is worth; it is carried out all the same.
+# Warns about an even cluster size without rejecting it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2471,9 +2459,8 @@ spec:
         resources: [kvorumclusters, kvorumclusters/scale]
   validations:
     - expression: "object.spec.replicas % 2 == 1 || (oldObject != null && oldObject.spec.replicas == object.spec.replicas)"
-      messageExpression: "'spec.replicas is ' + string(object.spec.replicas) + ': no more failures are survived than with one member less; an odd number serves better'"
-      message: "spec.replicas is even: no more failures are survived than with one member less; an odd number serves better"
-
+      messageExpression: "'spec.replicas is ' + string(object.spec.replicas) + ': an even size adds no fault tolerance; use an odd number'"
+      message: "spec.replicas is even: an even size adds no fault tolerance; use an odd number"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -2488,7 +2475,6 @@ metadata:
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
-
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

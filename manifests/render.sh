@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Renders manifests/install.yaml from the chart, with its default values:
 #   render.sh           writes it
-#   render.sh --check   fails when it is not what the chart gives
+#   render.sh --check   fails if it is out of date
 # helm is taken from KVORUM_TOOLS_BIN, the cache of tests/tools/install.sh, or PATH.
 set -euo pipefail
 
@@ -32,12 +32,12 @@ copy_crds() {
   cp "$root/crds"/*.yaml "$chart/files/crds/"
 }
 
-# Nothing here is managed by Helm, so nothing may say so.
+# Strips the Helm labels, because Helm does not manage these objects.
 render() {
   cat <<'END'
-# Kvorum's operator, its rights and the KvorumCluster kind. Rendered by manifests/render.sh; do not edit.
+# The Kvorum operator, its RBAC rules and the CRD. Rendered by manifests/render.sh; do not edit.
 #   kubectl apply --server-side -f install.yaml
-# To remove the operator, delete its namespace. To delete this file's objects deletes all clusters.
+# To remove the operator, delete its namespace. `kubectl delete -f` on this file also deletes all clusters.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,18 +1,22 @@
-# Every value with its default. What is empty is left out of the KvorumCluster, whose own defaults then hold:
-# `kubectl explain kvorumcluster.spec` tells each field.
+# Default values. Empty values are omitted from the KvorumCluster, so its own defaults apply.
+# See `kubectl explain kvorumcluster.spec` for each field.
 
-# Empty: the release's name.
+# Cluster name. Defaults to the release name.
 nameOverride: ""
 labels: {}
 annotations: {}
 
 replicas: 3
 
-# The server image; empty means the operator's default.
+# Server image. Defaults to the operator's server image.
 image: ""
 
+# Highest feature level to enable. null raises it automatically once all members support it.
+# Set 0 before an upgrade to keep rollback to Kvorum 0.1 possible.
+featureLevel: null
+
 timing:
-  # Fixed: the two values below. Auto: they are where the operator begins.
+  # Fixed uses the values below. Auto starts with them and adapts to the measured latency.
   mode: Fixed
   heartbeatIntervalMs: 100
   electionTimeoutMs: 1000
@@ -26,12 +30,12 @@ autoCompaction:
   retention: "0"
 
 corruptionCheck:
-  # Between two comparisons of the members' data; 0 never compares
+  # Interval between data hash comparisons. 0 disables them.
   intervalSeconds: 14400
 
 storage:
   size: 5Gi
-  # Empty: the default class of the Kubernetes cluster. It can't be changed later.
+  # Defaults to the default StorageClass. Immutable.
   className: ""
   retention:
     # Retain or Delete
@@ -42,16 +46,16 @@ replacement:
   enabled: true
   unhealthyAfterSeconds: 300
   maxPerHour: 3
-  # When a member's node is drained. Wait: for the node. Migrate: another member takes its place.
+  # When a member's node is drained: Wait for the node, or Migrate to a new member on another node.
   onDrain: Wait
 
-# When a majority of the disks is lost, as in spec.recovery; empty means its defaults
+# Disaster recovery after quorum loss. See spec.recovery.
 recovery: {}
 
-# Managed: the operator alone changes the membership. Open: anybody may.
+# Managed: only the operator may change the membership. Open: any client may.
 membership: Managed
 
-# How the first members find each other, as in spec.bootstrap; empty means from a fixed list. It can't be changed later.
+# How the initial members discover each other. See spec.bootstrap. Defaults to static. Immutable.
 # bootstrap: {discovery: {service: {}}}
 bootstrap: {}
 
@@ -60,8 +64,8 @@ pod: {}
 
 paused: false
 
-# true stops all members and keeps their disks
+# Stop all members and keep their PVCs.
 hibernate: false
 
-# true has the API server refuse to delete the cluster
+# Make the API server reject deletion of the cluster.
 deletionProtection: false

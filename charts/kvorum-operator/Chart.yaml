@@ -1,6 +1,6 @@
 apiVersion: v2
 name: kvorum-operator
-description: Runs etcd-compatible clusters on Kubernetes, changed one member at a time and never below quorum
+description: Operator for etcd-compatible clusters, with quorum-safe scaling, rolling updates and disaster recovery
 type: application
 version: 0.2.0
 appVersion: 0.2.0

@@ -1,6 +1,6 @@
-# Every value with its default. values.schema.json refuses what is not listed here.
+# Default values. values.schema.json rejects unknown keys.
 
-# The operator's own image. An empty tag means the chart's appVersion; a digest wins over the tag.
+# Operator image. The tag defaults to the chart's appVersion. A digest overrides the tag.
 image:
   repository: kvorum-operator
   tag: ""
@@ -8,47 +8,46 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The server image of clusters that are made from now on and name none in spec.image. Others keep theirs.
+# Server image for new clusters that do not set spec.image. Existing clusters keep their image.
 serverImage:
   repository: kvorum
   tag: ""
   digest: ""
-  # For the Pods of all members: Always, IfNotPresent or Never.
+  # Pull policy of all member Pods: Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
 
-# More than one replica: one works, the others stand by for its Lease.
+# Operator replicas. Leader election keeps one active and the others on standby.
 replicas: 1
 
-# Namespaces whose clusters the operator manages; empty means all. With a list, rights are granted in
-# these namespaces only. Before such a namespace is deleted, delete its clusters and take it off this list:
-# Kubernetes may take the operator's rights first, and the namespace then waits for it.
+# Namespaces to watch; empty means all. If set, RBAC permissions are granted only in these namespaces.
+# Before you delete one, delete its clusters and remove it from this list. Otherwise Kubernetes may
+# revoke the operator's permissions first, which leaves the namespace stuck in Terminating.
 watchNamespaces: []
 
 crds:
   # Whether this release installs and upgrades the CRDs.
   enabled: true
-  # Whether they, and so all clusters, outlive the release.
+  # Keep the CRDs, and therefore all clusters, when the release is uninstalled.
   keep: true
 
 serviceAccount:
   create: true
-  # Empty: made from the release's name.
+  # Defaults to a name derived from the release name.
   name: ""
   annotations: {}
 
 rbac:
   create: true
-  # Adds the new kinds to the cluster's view, edit and admin roles.
+  # Aggregate KvorumCluster permissions into the built-in view, edit and admin roles.
   aggregate: true
-  # Lets the operator read Nodes, PersistentVolumes and StorageClasses, which belong to no namespace.
+  # Grant cluster-wide read access to Nodes, PersistentVolumes and StorageClasses.
   nodes: true
 
-# Has the API server refuse to delete clusters whose spec.deletionProtection is true. Without it that field has no
-# effect. It touches no other cluster.
+# Install the admission policy that enforces spec.deletionProtection. Without it, the field has no effect.
 deletionProtection:
   enabled: true
 
-# Has the API server warn whoever writes an even number of members.
+# Install an admission policy that warns if spec.replicas is even.
 sizeWarning:
   enabled: true
 

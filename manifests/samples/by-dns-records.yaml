@@ -1,4 +1,4 @@
-# Three members that find each other by DNS SRV records.
+# Three members that bootstrap from DNS SRV records.
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:
@@ -7,6 +7,6 @@ spec:
   replicas: 3
   bootstrap:
     srv:
-      # Those of the members' own Service. Instead of it, a domain that lists the members' peer ports:
+      # Use the records of the headless Service. To use your own records instead:
       #   domain: cluster.example.com
       own: {}

@@ -1,4 +1,4 @@
-# Five members over a network with round trips of some 30 ms, and what else people set.
+# Five members tuned for a round-trip time of about 30 ms, with other common settings.
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:
@@ -6,11 +6,11 @@ metadata:
 spec:
   replicas: 5
   timing:
-    # About the longest round trip between two members.
+    # At least the longest round-trip time between members.
     heartbeatIntervalMs: 150
-    # About ten round trips; at least five heartbeats.
+    # At least ten round trips and five heartbeat intervals.
     electionTimeoutMs: 1500
-  # More entries between checkpoints: less writing, more to replay at a start.
+  # Less frequent snapshots reduce disk writes but lengthen startup.
   snapshotCount: 50000
   autoCompaction:
     mode: Periodic
@@ -18,9 +18,9 @@ spec:
   storage:
     size: 8Gi
     retention:
-      # Disks of members that leave because replicas became smaller are not kept.
+      # Delete the PVCs of members removed by scaling in.
       onScaleIn: Delete
-      # Disks of the whole cluster are: created again, it takes them over.
+      # Keep the PVCs when the cluster is deleted. A new cluster with the same name adopts them.
       onDelete: Retain
   pod:
     resources:

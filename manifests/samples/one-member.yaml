@@ -1,4 +1,4 @@
-# One member: for a laptop or a test. It serves as long as its one disk lives.
+# A single member for development and tests. It has no fault tolerance.
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:

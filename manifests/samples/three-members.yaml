@@ -1,6 +1,6 @@
-# Three members with everything else at its default.
+# Three members with default settings.
 # Without Kubernetes:  kvorum-operator local -f manifests/samples/three-members.yaml
-# With it:             kubectl apply -f manifests/samples/three-members.yaml
+# With Kubernetes:     kubectl apply -f manifests/samples/three-members.yaml
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:

@@ -19,9 +19,13 @@ spec:
   {{- with .Values.image }}
   image: {{ . }}
   {{- end }}
+  {{- /* "with" would skip level 0. */}}
+  {{- if not (kindIs "invalid" .Values.featureLevel) }}
+  featureLevel: {{ int .Values.featureLevel }}
+  {{- end }}
   timing:
     {{- toYaml .Values.timing | nindent 4 }}
-  {{- /* Numbers of values come as floats, which would be printed with an exponent. */}}
+  {{- /* Helm parses numbers as floats and would print large ones with an exponent. */}}
   snapshotCount: {{ int64 .Values.snapshotCount }}
   autoCompaction:
     mode: {{ .Values.autoCompaction.mode }}

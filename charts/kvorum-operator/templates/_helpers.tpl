@@ -1,10 +1,10 @@
-{{/* What several templates need: names, labels, images. */}}
+{{/* Shared names, labels and images. */}}
 
 {{- define "kvorum.name" -}}
 {{- default .Chart.Name .Values.nameOverride | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Room is left for the endings of what is named after it. */}}
+{{/* Truncated to leave space for suffixes. */}}
 {{- define "kvorum.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 54 | trimSuffix "-" -}}
@@ -54,7 +54,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 {{- end -}}
 
-{{/* The least the operator needs where clusters live: what it makes, and the clusters themselves. */}}
+{{/* Minimum permissions in each watched namespace. */}}
 {{- define "kvorum.rules" -}}
 - apiGroups: [kvorum.dev]
   resources: [kvorumclusters]

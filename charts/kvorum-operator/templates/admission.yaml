@@ -1,6 +1,6 @@
 {{- if .Values.deletionProtection.enabled }}
-# A cluster whose spec.deletionProtection is true is not deleted, by nobody and by no deletion of its namespace; only with the
-# KvorumCluster kind itself, which Kubernetes asks nobody about.
+# Rejects deletion of a cluster with spec.deletionProtection, including through namespace deletion.
+# Deleting the CRD bypasses this policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -33,7 +33,7 @@ spec:
 {{- end }}
 {{- if .Values.sizeWarning.enabled }}
 ---
-# Whoever writes an even size is told what it is worth; it is carried out all the same.
+# Warns about an even cluster size without rejecting it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -50,8 +50,8 @@ spec:
         resources: [kvorumclusters, kvorumclusters/scale]
   validations:
     - expression: "object.spec.replicas % 2 == 1 || (oldObject != null && oldObject.spec.replicas == object.spec.replicas)"
-      messageExpression: "'spec.replicas is ' + string(object.spec.replicas) + ': no more failures are survived than with one member less; an odd number serves better'"
-      message: "spec.replicas is even: no more failures are survived than with one member less; an odd number serves better"
+      messageExpression: "'spec.replicas is ' + string(object.spec.replicas) + ': an even size adds no fault tolerance; use an odd number'"
+      message: "spec.replicas is even: an even size adds no fault tolerance; use an odd number"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -30,7 +30,7 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      # Long enough to finish the step in hand and to give the Lease back.
+      # Allows time to finish the current reconcile and release the Lease.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

@@ -55,8 +55,7 @@ subjects:
 {{- end }}
 {{- if .Values.rbac.nodes }}
 ---
-# To know a drained or lost node, and whether volumes can grow. Without it a cluster goes on as if nodes
-# were never drained, and disks keep their size.
+# Required to detect drained or lost nodes and to expand volumes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -90,7 +89,7 @@ subjects:
     namespace: {{ include "kvorum.namespace" $ }}
 {{- end }}
 ---
-# In the operator's own namespace: the Lease that says which replica works.
+# Leader election in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
