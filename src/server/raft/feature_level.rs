@@ -17,11 +17,13 @@ use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::Envelope;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, sleep};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::codec;
 use super::error::Error;
 use super::shared::Shared;
-use super::{codec, transport};
+use super::types::{CommittedLeaderId, OnAnswer, RaftTerm};
 
 /// How often the leader checks whether it can raise the level.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -29,7 +31,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Raises the level while this member leads. Returns once the cluster has the highest level that this member allows.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut status = shared.status.subscribe();
-    let mut proposed = None;
     while shared.state.feature_level() < shared.levels.get().allowed {
         let current = *status.borrow_and_update();
         if !current.is_leader() {
@@ -39,16 +40,19 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
         // No member may be added between the check and the append.
         let changing = shared.changing.lock().await;
-        let is_in_flight = proposed.is_some_and(|at: Instant| at.elapsed() < shared.timing.election);
-        if !is_in_flight
-            && let Some(level) = next_level(shared.state.feature_level(), &allowed_levels(&shared))
+        if let Some(level) = next_level(shared.state.feature_level(), &allowed_levels(&shared))
             && let Ok(raft) = shared.raft()
         {
-            tracing::info!(feature_level = level.0, "raising the cluster feature level");
-            if transport::write(raft, current.term.0, codec::raise_level(level).0, || {}).await.is_err() {
+            // A new leader refuses writes until a quorum has responded, so this may take several attempts.
+            let leader = CommittedLeaderId::new(RaftTerm(current.term.0));
+            let (responder, finished) = oneshot::channel();
+            let responder = OnAnswer::new(move |result| drop(responder.send(result)));
+            if raft.write(codec::raise_level(level)).with_leader(leader).responder(responder).await.is_err() {
                 return;
             }
-            proposed = Some(Instant::now());
+            if let Ok(Ok(Ok(_))) = timeout(shared.request_timeout(), finished).await {
+                tracing::info!(feature_level = level.0, "raised the cluster feature level");
+            }
         }
         drop(changing);
         sleep(POLL_INTERVAL).await;
