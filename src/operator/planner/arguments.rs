@@ -1,5 +1,6 @@
 //! The command line of a member: etcd's own flags, the same on every platform. Pure.
 
+use k8s_openapi::api::core::v1::EnvVar;
 use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
 
 use super::names::Addressing;
@@ -65,6 +66,21 @@ pub fn arguments(
     let flags =
         flags.into_iter().chain(way(launch)).filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     flags.chain(hold).chain(recover).chain(spec.pod.extra_args.iter().cloned()).collect()
+}
+
+/// Returns a member's environment. As with flags, a setting in `spec.pod` overrides the operator's.
+///
+/// `spec.featureLevel` is passed as a variable because an image's release is unknown until it runs.
+/// Kvorum 0.1 ignores the variable, but would exit on the flag.
+#[doc(hidden)]
+pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
+    let level = spec.feature_level.filter(|_| !names(spec, &["kvorum-max-feature-level"]));
+    let limit = level.map(|level| EnvVar {
+        name: "KVORUM_MAX_FEATURE_LEVEL".to_owned(),
+        value: Some(level.to_string()),
+        value_from: None,
+    });
+    limit.into_iter().chain(spec.pod.env.iter().cloned()).collect()
 }
 
 /// The user's own arguments or variables name one of these flags, however they set it.

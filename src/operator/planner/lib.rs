@@ -6,6 +6,7 @@
 pub mod names;
 pub mod settings;
 pub mod observed;
+mod feature;
 pub mod timing;
 pub mod validate;
 pub mod refusal;

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kvorum_api::{Condition, ConditionReason, ConditionType, KvorumClusterSpec, KvorumClusterStatus};
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{Epoch, Position};
 use kvorum_core::types::{ClusterId, LogIndex, MemberId, Release};
 use serde::{Deserialize, Serialize};
@@ -385,6 +387,8 @@ pub struct Unborn {
     pub stand: Stand,
     /// What it waits for, or why it cannot go on, in its own words.
     pub reason: String,
+    /// The machine-readable form of `reason`. Kvorum 0.1 sends none.
+    pub reason_code: Option<ReasonCode>,
 }
 
 /// How far a member is that founds a cluster or joins one.
@@ -477,6 +481,10 @@ pub struct Told {
     pub position: Option<Box<Position>>,
     /// The life of the cluster that it serves in; `None` where it does not say.
     pub epoch: Option<Epoch>,
+    /// The cluster's feature level as this member has applied it, if known.
+    pub feature_level: Option<FeatureLevel>,
+    /// The member's own levels, if known.
+    pub levels: Option<MemberLevels>,
     /// The list of members, when it could vouch for it (linearizable).
     pub list: Option<MemberList>,
 }

@@ -113,7 +113,7 @@ pub enum Halt {
         /// Those that differ from what others run with; none where there are no others.
         fields: Vec<String>,
     },
-    /// The member runs an older release than the cluster has run as a whole.
+    /// The member's release is older than `cluster`, the first that supports the cluster's feature level.
     Older { runs: Release, cluster: Release },
     /// The member runs a release that is too far ahead of what others run.
     Ahead { runs: Release, others: Release },
@@ -309,6 +309,30 @@ impl fmt::Display for Reason {
     }
 }
 
+impl WaitingOn {
+    /// Returns a short form for `status.operation.step`, which kubectl shows in a column.
+    pub(crate) fn summary(&self) -> &'static str {
+        match self {
+            Self::Starting { .. } | Self::Process { .. } => "wait for members to start",
+            Self::Stopping { .. } => "wait for members to stop",
+            Self::LedAway { .. } => "wait for Service endpoints",
+            Self::CatchUp { .. } => "wait for the learner",
+            Self::Health { .. } | Self::Return { .. } | Self::Successor { .. } | Self::Answers => {
+                "wait for healthy members"
+            }
+            Self::Settled { .. } => "wait for stable connections",
+            Self::Node { .. } | Self::NodeOpen { .. } => "wait for a cordoned node",
+            Self::Budget { .. } => "wait for the replacement rate limit",
+            Self::Quorum | Self::Judgement { .. } => "wait for quorum",
+            Self::Leader => "wait for leader election",
+            Self::Search { .. } | Self::Discovery { .. } => "wait for discovery",
+            Self::Formation { .. } => "wait for bootstrap",
+            Self::DiskLeaving { .. } => "wait for volume deletion",
+            Self::Retry { .. } | Self::Person { .. } => "wait for manual action",
+        }
+    }
+}
+
 impl fmt::Display for WaitingOn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -439,7 +463,7 @@ impl Halt {
             Self::Older { runs, cluster } => write!(
                 f,
                 "rollback halted: {member} runs Kvorum {runs}, but the cluster's feature level requires \
-                 {cluster} or later"
+                 {cluster} or later, so its peers refuse it"
             ),
             Self::Ahead { runs, others } => write!(
                 f,

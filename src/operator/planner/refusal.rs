@@ -1,7 +1,7 @@
-//! Why founders cannot come to a cluster by waiting, read from what the member says. It says it in
-//! etcd's words, which tools have relied on for years.
+//! Classifies why a member refuses to bootstrap: by its reason code, or by message text for 0.1 members.
 
 use kvorum_api::ConditionReason;
+use kvorum_core::reason::ReasonCode;
 
 /// The kinds of refusal that users can tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +28,8 @@ pub enum Refusal {
     Other,
 }
 
-/// What a member's reason holds, and what that means.
-const WORDS: &[(&str, Refusal)] = &[
+/// Substrings of the messages of Kvorum 0.1, which sends no reason codes.
+const LEGACY_MESSAGES: &[(&str, Refusal)] = &[
     ("discovery: size key not found", Refusal::TokenUnknown),
     ("discovery: cluster is full", Refusal::TokenUsed),
     ("discovery: size key is bad", Refusal::SizeWrong),
@@ -45,9 +45,26 @@ const WORDS: &[(&str, Refusal)] = &[
 ];
 
 impl Refusal {
-    /// Of a member in state refused.
+    /// Classifies a refusal. The message is used only if there is no code.
+    pub(crate) fn classify(code: Option<ReasonCode>, message: &str) -> Self {
+        match code {
+            None => Self::of(message),
+            Some(ReasonCode::DiscoveryTokenUnknown) => Self::TokenUnknown,
+            Some(ReasonCode::DiscoveryTokenUsed) => Self::TokenUsed,
+            Some(ReasonCode::DiscoverySizeWrong) => Self::SizeWrong,
+            Some(ReasonCode::DiscoveryUnreachable) => Self::Away,
+            Some(ReasonCode::DiscoveryDenied) => Self::NotLetIn,
+            Some(ReasonCode::DiscoveryDuplicateId) => Self::DiskLost,
+            Some(ReasonCode::RecordsIncomplete) => Self::RecordsIncomplete,
+            Some(ReasonCode::DuplicateName) => Self::DuplicateName,
+            Some(ReasonCode::DataTooNew) => Self::TooOld,
+            Some(_) => Self::Other,
+        }
+    }
+
+    /// Classifies the message of a 0.1 member.
     pub fn of(reason: &str) -> Self {
-        let known = WORDS.iter().find(|(words, _)| reason.contains(words));
+        let known = LEGACY_MESSAGES.iter().find(|(words, _)| reason.contains(words));
         known.map_or(Self::Other, |(_, refusal)| *refusal)
     }
 
@@ -101,9 +118,8 @@ impl Refusal {
 mod tests {
     use super::*;
 
-    /// The texts are the server's own.
     #[test]
-    fn each_failure_is_told_by_its_words() {
+    fn messages_without_a_code_are_classified_by_text() {
         let full = "failed to join discovery cluster (discovery: cluster is full): http://h:1/t: 3 other members \
                     have used this token up";
         let partial = "SRV records of example.com list 2 members (a:1,b:1), 3 would be right, and that did not \
@@ -128,7 +144,28 @@ mod tests {
             ("bootstrap at https://a:1 from DNS for etcd-server-ssl has scheme mismatch", Refusal::Other),
         ];
         for (reason, refusal) in story {
-            assert_eq!(Refusal::of(reason), refusal, "{reason}");
+            assert_eq!(Refusal::classify(None, reason), refusal, "{reason}");
+        }
+    }
+
+    #[test]
+    fn a_code_overrides_the_message() {
+        for (code, refusal) in [
+            (ReasonCode::DiscoveryTokenUnknown, Refusal::TokenUnknown),
+            (ReasonCode::DiscoveryTokenUsed, Refusal::TokenUsed),
+            (ReasonCode::DiscoverySizeWrong, Refusal::SizeWrong),
+            (ReasonCode::DiscoveryUnreachable, Refusal::Away),
+            (ReasonCode::DiscoveryDenied, Refusal::NotLetIn),
+            (ReasonCode::DiscoveryDuplicateId, Refusal::DiskLost),
+            (ReasonCode::RecordsIncomplete, Refusal::RecordsIncomplete),
+            (ReasonCode::DuplicateName, Refusal::DuplicateName),
+            (ReasonCode::DataTooNew, Refusal::TooOld),
+            (ReasonCode::InvalidConfiguration, Refusal::Other),
+            (ReasonCode::Unknown, Refusal::Other),
+        ] {
+            for message in ["", "discovery: cluster is full"] {
+                assert_eq!(Refusal::classify(Some(code), message), refusal, "{code:?}");
+            }
         }
     }
 }

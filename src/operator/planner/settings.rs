@@ -41,6 +41,7 @@ impl Settings {
         let mut settings = Self::default();
         let timing = &spec.timing;
         settings.put("spec.image", &spec.image, &plain.image);
+        settings.put("spec.featureLevel", &spec.feature_level, &plain.feature_level);
         settings.put(HEARTBEAT, &timing.heartbeat_interval_ms, &plain.timing.heartbeat_interval_ms);
         settings.put(ELECTION, &timing.election_timeout_ms, &plain.timing.election_timeout_ms);
         settings.put("spec.snapshotCount", &spec.snapshot_count, &plain.snapshot_count);

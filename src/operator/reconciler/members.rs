@@ -9,7 +9,9 @@ use kvorum_client::{
     self as client, Client, Consistency, Error, Link, MemberState, Membership, Names, Role, ServerState,
     Timeouts, Tls,
 };
-use kvorum_core::types::{ClusterId, LogIndex, MemberId};
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::reason::ReasonCode;
+use kvorum_core::types::{ClusterId, LogIndex, MemberId, Release};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -33,29 +35,52 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(10);
 /// `Key not found` of the v2 keys API.
 const KEY_NOT_FOUND: u64 = 100;
 
-/// What a member answers when the change was made already: as good as making it.
-const ALREADY: &[&str] = &[
-    "etcdserver: member not found",
-    "etcdserver: Peer URLs already exists",
-    "etcdserver: can only promote a learner member",
+/// Timeout for asking a member that is not serving for its release. It is short because the member may hang.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Prefixes of the membership errors of Kvorum 0.1, which sends no reason codes. The first match wins.
+const LEGACY_ERRORS: &[(&str, ReasonCode)] = &[
+    ("etcdserver: member not found", ReasonCode::MemberNotFound),
+    ("etcdserver: Peer URLs already exists", ReasonCode::PeerUrlsExist),
+    (
+        "etcdserver: can only promote a learner member which is in sync with leader",
+        ReasonCode::LearnerNotReady,
+    ),
+    ("etcdserver: can only promote a learner member", ReasonCode::NotLearner),
+    ("etcdserver: re-configuration failed due to not enough started members", ReasonCode::NotEnoughStarted),
+    ("etcdserver: unhealthy cluster", ReasonCode::UnhealthyCluster),
+    ("etcdserver: too many learner members in cluster", ReasonCode::TooManyLearners),
+    ("etcdserver: membership has changed since revision", ReasonCode::MembershipChanged),
+    ("etcdserver: the membership is managed by an operator", ReasonCode::MembershipManaged),
 ];
 
-/// What a server answers that has looked at a change and will not make it. Anything else may still take
-/// effect.
-const REFUSED: &[&str] = &[
-    "etcdserver: re-configuration failed due to not enough started members",
-    "etcdserver: unhealthy cluster",
-    "etcdserver: can only promote a learner member which is in sync with leader",
-    "etcdserver: too many learner members in cluster",
-    "etcdserver: membership has changed since revision",
-    "etcdserver: the membership is managed by an operator",
-];
+fn reason_code(error: &Error) -> Option<ReasonCode> {
+    error.reason().or_else(|| {
+        let text = error.text()?;
+        LEGACY_ERRORS.iter().find(|(prefix, _)| text.starts_with(prefix)).map(|(_, code)| *code)
+    })
+}
 
-/// Whether it is certain that the change which ended so was not made and will not be.
+/// Returns whether the membership change failed because it had already been made.
+fn is_already_applied(error: &Error) -> bool {
+    matches!(
+        reason_code(error),
+        Some(ReasonCode::MemberNotFound | ReasonCode::PeerUrlsExist | ReasonCode::NotLearner)
+    )
+}
+
+/// Returns whether the failed membership change can never take effect. After any other error it still may.
 pub fn is_refusal(error: &PlatformError) -> bool {
     let Some(error) = error.source.downcast_ref::<Error>() else { return false };
-    let refused = |text: &str| REFUSED.iter().any(|refusal| text.starts_with(refusal));
-    error.is_unsent() || error.text().is_some_and(refused)
+    let rejections = [
+        ReasonCode::NotEnoughStarted,
+        ReasonCode::UnhealthyCluster,
+        ReasonCode::LearnerNotReady,
+        ReasonCode::TooManyLearners,
+        ReasonCode::MembershipChanged,
+        ReasonCode::MembershipManaged,
+    ];
+    error.is_unsent() || reason_code(error).is_some_and(|code| rejections.contains(&code))
 }
 
 /// Connections to members, kept from pass to pass.
@@ -107,10 +132,31 @@ impl Members {
         for (name, _, _, state) in &told {
             if let Some(Answer::Told(told)) = observed.answers.get_mut(name) {
                 told.epoch = Some(state.position.epoch.clone());
+                told.feature_level = applied_level(state);
+                told.levels = Some(state.member_levels);
             }
         }
         (observed.links, observed.compared, observed.measured) = (links, compared, measured);
         (observed.releases, observed.guards) = (releases, guards);
+        let unjoined = self.unjoined_releases(observed).await;
+        observed.releases.extend(unjoined);
+    }
+
+    /// Returns the releases of members that run but do not serve, if the feature level may be keeping them out.
+    async fn unjoined_releases(&self, observed: &Observed) -> Vec<(MemberName, Release)> {
+        if observed.told().filter_map(|(_, member)| member.levels).all(|levels| levels.stored.is_base()) {
+            return Vec::new();
+        }
+        let unjoined = observed
+            .answers
+            .iter()
+            .filter(|(_, answer)| matches!(answer, Answer::Silent { .. } | Answer::Unborn(_)));
+        let requests = unjoined.map(|(name, _)| async move {
+            let client = self.client(observed.processes.get(name)?.ask_at.as_deref()?).ok()?;
+            let state = timeout(RELEASE_TIMEOUT, client.state()).await.ok()?.ok()?;
+            Some((name.clone(), state.version.parse().ok()?))
+        });
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Gives leave to found a cluster to these disks.
@@ -217,7 +263,7 @@ impl Members {
             | Step::Dismantle { .. } => Ok(()),
         };
         match done {
-            Err(error) if error.text().is_some_and(|text| ALREADY.contains(&text)) => Ok(()),
+            Err(error) if is_already_applied(&error) => Ok(()),
             done => done.map_err(fail),
         }
     }
@@ -267,6 +313,8 @@ impl Members {
             no_space: status.errors.iter().any(|error| error.ends_with(" alarm:NOSPACE")),
             position,
             epoch: None,
+            feature_level: None,
+            levels: None,
             list: list.map(listed),
         })
     }
@@ -292,6 +340,11 @@ impl Members {
     fn forget_all_but(&self, reachable: &[(MemberName, String)]) {
         self.clients.lock().retain(|url, _| reachable.iter().any(|(_, kept)| kept == url));
     }
+}
+
+/// Returns the level that the member has applied. Kvorum 0.1 reports none and is always at level 0.
+fn applied_level(state: &MemberState) -> Option<FeatureLevel> {
+    state.feature_level.or(state.member_levels.supported.is_base().then_some(FeatureLevel::BASE))
 }
 
 fn links_of(links: &[Link]) -> Links {
@@ -333,7 +386,12 @@ fn standing(told: MemberState) -> Option<Answer> {
     }
     if let Some(stand) = stand(&told) {
         let disk = Some(told.position.disk).filter(|disk| !disk.is_empty());
-        return Some(Answer::Unborn(Unborn { disk, stand, reason: told.reason }));
+        return Some(Answer::Unborn(Unborn {
+            disk,
+            stand,
+            reason: told.reason,
+            reason_code: told.reason_code,
+        }));
     }
     let is_member = told.position.stage == "member";
     let mut position = Box::new(told.position);
@@ -344,8 +402,15 @@ fn standing(told: MemberState) -> Option<Answer> {
             Some(Answer::Held { position, refused: Some(told.reason) })
         }
         ServerState::Refused | ServerState::Safe => {
-            // Told by others it has the wrong disk; by itself it cannot read the right one.
-            let fault = if told.waiting_for.is_empty() { DiskFault::Corrupt } else { DiskFault::Lost };
+            let fault = match told.reason_code {
+                Some(ReasonCode::DataCorrupt) => DiskFault::Corrupt,
+                Some(ReasonCode::DataLost) => DiskFault::Lost,
+                // Newer data must never be grounds for replacing the member.
+                Some(ReasonCode::DataTooNew) => return None,
+                // A member learns from its peers that its data is lost, but detects corruption itself.
+                _ if told.waiting_for.is_empty() => DiskFault::Corrupt,
+                _ => DiskFault::Lost,
+            };
             let because = told.waiting_for.into_iter().next().map(|peer| format!(": {}", peer.because));
             let detail = format!("{}{}", told.reason, because.unwrap_or_default());
             // What is wrong need not be in what was read: a log that is gone reads as an empty one.
@@ -451,5 +516,57 @@ mod tests {
             matches!(lost, Some(Answer::Unfit { fault: DiskFault::Lost, position: None, .. })),
             "{lost:?}"
         );
+    }
+
+    #[test]
+    fn reason_codes_classify_a_member_that_does_not_serve() {
+        let answer = |stage, code| {
+            standing(MemberState {
+                reason_code: Some(code),
+                ..says(ServerState::Refused, stage, "unchecked")
+            })
+        };
+        assert!(matches!(
+            answer("member", ReasonCode::DataLost),
+            Some(Answer::Unfit { fault: DiskFault::Lost, .. })
+        ));
+        assert_eq!(answer("member", ReasonCode::DataTooNew), None);
+        let Some(Answer::Unborn(refused)) = answer("", ReasonCode::DuplicateName) else {
+            panic!("not refused")
+        };
+        assert_eq!(refused.reason_code, Some(ReasonCode::DuplicateName));
+    }
+
+    #[test]
+    fn membership_errors_are_matched_by_text_only_without_a_code() {
+        let not_ready = "etcdserver: can only promote a learner member which is in sync with leader";
+        for (reason, text, applied, refused) in [
+            (Some(ReasonCode::MembershipChanged), "reworded", false, true),
+            (Some(ReasonCode::MemberNotFound), "reworded", true, false),
+            (Some(ReasonCode::Unknown), "etcdserver: unhealthy cluster", false, false),
+            (None, not_ready, false, true),
+            (None, "etcdserver: can only promote a learner member", true, false),
+            (None, "etcdserver: membership has changed since revision 7", false, true),
+            (None, "etcdserver: request timed out", false, false),
+        ] {
+            let error = Error::Answered {
+                endpoint: "db-0".into(),
+                code: client::Code::Unknown,
+                text: text.into(),
+                reason,
+            };
+            assert_eq!(is_already_applied(&error), applied, "{reason:?} {text}");
+            assert_eq!(is_refusal(&PlatformError::new("promote", error)), refused, "{reason:?} {text}");
+        }
+    }
+
+    #[test]
+    fn a_missing_level_means_zero_only_for_an_old_member() {
+        let mut state = MemberState::default();
+        assert_eq!(applied_level(&state), Some(FeatureLevel::BASE));
+        state.member_levels.supported = FeatureLevel(1);
+        assert_eq!(applied_level(&state), None);
+        state.feature_level = Some(FeatureLevel(1));
+        assert_eq!(applied_level(&state), Some(FeatureLevel(1)));
     }
 }

@@ -6,23 +6,23 @@
 
 use jiff::SignedDuration;
 use kvorum_api::OperationKind;
-use kvorum_core::types::Release;
 
 use super::action::{act, wait};
 use super::health::{is_untried, unhealthy_since};
 use super::recover;
 use super::roster::{Roster, outdated};
+use crate::feature::{members_below, minimum_release, required_level};
 use crate::names::MemberName;
 use crate::observed::{Observed, Process};
 use crate::reason::{Halt, Reason};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
-/// A process that ends again and again, or whose image cannot be had, is given so long; one that may
-/// yet come as long as any member may be away, `spec.replacement.unhealthyAfterSeconds`.
+/// Timeout for a crash loop or a failing image pull. A member that is still starting gets
+/// `spec.replacement.unhealthyAfterSeconds`.
 const FAILING_FOR: SignedDuration = SignedDuration::from_secs(30);
 
-/// The plan, with the halt as its reason if that is what stands behind it.
+/// Replaces the reason of a waiting plan if a halted update causes the wait.
 pub(super) fn explain(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
     let waits = match &plan.step {
         Step::Nothing => plan.waiting_on.is_some(),
@@ -52,32 +52,41 @@ pub(super) fn explain(validated: &Validated, observed: &Observed, plan: Plan) ->
     }
 }
 
-/// The member that runs the release of the spec, which is too old for its disk.
+/// Returns a member that runs the spec's image, which is too old for its data or for the feature level.
 fn too_old(validated: &Validated, observed: &Observed) -> Option<(MemberName, Halt)> {
-    let is_new = |name: &MemberName| {
+    let is_updated = |name: &MemberName| {
         observed.processes.get(name).is_some_and(|process| process.settings == validated.settings)
     };
-    let (name, needs) = observed.too_old().find(|(name, _)| is_new(name))?;
-    Some((name.clone(), Halt::TooOld { needs: needs.to_owned() }))
+    if let Some((name, needs)) = observed.too_old().find(|(name, _)| is_updated(name)) {
+        return Some((name.clone(), Halt::TooOld { needs: needs.to_owned() }));
+    }
+    let level = required_level(observed);
+    let (name, runs) = members_below(observed, level).find(|(name, _)| is_updated(name))?;
+    Some((name.clone(), Halt::Older { runs, cluster: minimum_release(level) }))
 }
 
-/// The same member once the spec has changed, by which it may run a later release. It takes no part, so stopping it
-/// takes nothing away, as long as its disk stays. A recovery that was begun sees to its source itself.
+/// Restarts a member whose release is too old once the spec has changed. The member is not serving, so this
+/// is safe unless its volume is being deleted. A recovery in progress restarts its source itself.
 pub(super) fn restart_too_old(validated: &Validated, observed: &Observed) -> Option<Plan> {
     if recover::is_under_way(observed) {
         return None;
     }
-    observed.too_old().find_map(|(name, needs)| {
-        let is_old = observed.processes.get(name)?.settings != validated.settings;
-        let stays = observed.disks.get(name).is_some_and(|disk| !disk.is_leaving());
-        let detail = format!("its data requires Kvorum {needs} or later");
+    let level = required_level(observed);
+    let by_data =
+        observed.too_old().map(|(name, needs)| (name, format!("its data requires Kvorum {needs} or later")));
+    let by_level = members_below(observed, level)
+        .filter(|(name, _)| observed.told_by(name).is_none_or(|member| !member.healthy))
+        .map(|(name, runs)| (name, format!("Kvorum {runs} does not support feature level {level}")));
+    by_data.chain(by_level).find_map(|(name, detail)| {
+        let is_outdated = observed.processes.get(name)?.settings != validated.settings;
+        let keeps_volume = observed.disks.get(name).is_some_and(|disk| !disk.is_leaving());
         let reason = Reason::ProcessOutdated { member: name.clone(), detail };
         let stop = || act(Step::Stop { member: name.clone() }, reason, OperationKind::Roll, Some(name));
-        (is_old && stays).then(stop)
+        (is_outdated && keeps_volume).then(stop)
     })
 }
 
-/// The member that does not come back with the settings of the spec, which nobody serves with.
+/// Returns an updated member that is overdue while no member is healthy with the spec's settings.
 fn on_trial(validated: &Validated, observed: &Observed) -> Option<(MemberName, Halt)> {
     let wanted = &validated.settings;
     let members = || observed.processes.iter().filter(|(_, process)| !process.holds);
@@ -105,29 +114,23 @@ fn startup_timeout(validated: &Validated, process: &Process) -> SignedDuration {
     }
 }
 
-/// Does a member that has the settings of the spec run a release that does not go with its disk, or with the others'?
-/// What an image holds, nobody knows before a member runs it; so it is the first that tells, and the last.
+/// Halts the update if an updated member runs an incompatible release. An image's release is unknown until it
+/// runs, so the first updated member acts as a canary.
 pub(super) fn check_versions(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    let (member, why) = too_old(validated, roster.observed).or_else(|| apart(validated, roster))?;
+    let (member, why) = too_old(validated, roster.observed).or_else(|| version_skew(validated, roster))?;
     let waiting_on = why.manual_action();
     let reason = Reason::Halted { member: member.clone(), why };
     Some(wait(reason, waiting_on, Some(OperationKind::Roll), Some(&member)))
 }
 
-fn apart(validated: &Validated, roster: &Roster<'_>) -> Option<(MemberName, Halt)> {
-    let observed = roster.observed;
-    let cluster = observed.status.kvorum_version.as_deref().and_then(|known| known.parse::<Release>().ok());
-    let release = |name: &MemberName| observed.releases.get(name).copied();
+/// Returns an updated member that is more than one minor release ahead of the oldest member.
+fn version_skew(validated: &Validated, roster: &Roster<'_>) -> Option<(MemberName, Halt)> {
+    let release = |name: &MemberName| roster.observed.releases.get(name).copied();
     let oldest = roster.seats.iter().filter_map(|seat| release(&seat.name)).min()?;
-    let mut new = roster
-        .seats
-        .iter()
-        .filter(|seat| seat.process.is_some_and(|process| process.settings == validated.settings));
-    new.find_map(|seat| {
+    roster.seats.iter().find_map(|seat| {
         let runs = release(&seat.name)?;
-        let older = cluster.filter(|cluster| runs < *cluster).map(|cluster| Halt::Older { runs, cluster });
-        let near = runs.major == oldest.major && runs.minor <= oldest.minor + 1;
-        let why = older.or_else(|| (!near).then_some(Halt::Ahead { runs, others: oldest }))?;
-        Some((seat.name.clone(), why))
+        let is_updated = seat.process?.settings == validated.settings;
+        let is_near = runs.major == oldest.major && runs.minor <= oldest.minor + 1;
+        (is_updated && !is_near).then(|| (seat.name.clone(), Halt::Ahead { runs, others: oldest }))
     })
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::roster::{Roster, Seat};
+use crate::feature::incompatible_members;
 use crate::names::MemberName;
 use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
 
@@ -141,7 +142,7 @@ pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<
         Some(true) => None,
         Some(false) if observed.spec.paused || seat.process.is_none() => None,
         Some(false) if is_on_trial(roster, seat) || has_yet_no_node(seat) => None,
-        Some(false) if observed.too_old().any(|(name, _)| *name == seat.name) => None,
+        Some(false) if incompatible_members(observed).any(|name| *name == seat.name) => None,
         Some(false) => Some(before.filter(|since| were_together(observed, *since)).unwrap_or(observed.now)),
         None => before,
     }

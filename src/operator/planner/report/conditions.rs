@@ -7,15 +7,12 @@ use kvorum_api::{
     PendingChange,
 };
 
-use super::{Outcome, data, network};
+use super::{Outcome, Verdict, data, feature_level, network};
 use crate::names::REPLACE;
 use crate::observed::{Answer, Disk, Observed, ProcessState, told_dispute};
 use crate::plan::{Roster, Seat};
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::Plan;
-
-/// Whether, why, and the same in words.
-pub(super) type Verdict = (ConditionStatus, ConditionReason, String);
 
 /// As the schema bounds a message.
 const MESSAGE_CHARACTERS_MAX: usize = 4096;
@@ -59,7 +56,8 @@ pub(super) fn conditions(
         _ => verdict,
     };
     let (before, generation, now) = (&observed.status, observed.generation, observed.now);
-    let conditions = verdicts.into_iter();
+    let level = feature_level::condition(observed).map(|verdict| (ConditionType::FeatureLevelReady, verdict));
+    let conditions = verdicts.into_iter().chain(level);
     conditions.map(|(kind, verdict)| condition(before, generation, now, kind, told(verdict))).collect()
 }
 

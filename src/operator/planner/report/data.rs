@@ -2,7 +2,7 @@
 
 use kvorum_api::{ConditionReason, ConditionStatus};
 
-use super::conditions::Verdict;
+use super::Verdict;
 use crate::observed::{Agreement, Answer, DiskFault, Observed, told_dispute};
 
 /// Which members hold something else than the rest.

@@ -10,6 +10,7 @@ use kvorum_api::{
 };
 use kvorum_core::types::Release;
 
+use crate::feature::{minimum_release, required_level};
 use crate::names::{MemberName, REPLACE};
 use crate::observed::{Disk, DiskMark, Growth, Observed, ProcessState, Told};
 use crate::plan::{Kept, Roster, Seat, kept, unreachable_since};
@@ -150,15 +151,16 @@ pub(super) fn common_version(observed: &Observed) -> Option<String> {
     }
 }
 
-/// The oldest release that all members have run together: it only ever rises.
+/// Returns the oldest release among the members, but none that the feature level rules out. The last value
+/// stands until every member has reported its release.
 pub(super) fn release(observed: &Observed, roster: Option<&Roster<'_>>) -> Option<String> {
-    let known = observed.status.kvorum_version.clone();
-    let latched = known.as_deref().and_then(|known| known.parse::<Release>().ok());
-    let run = |seat: &Seat<'_>| observed.releases.get(&seat.name).copied();
-    let all = roster.filter(|roster| roster.foreign.is_empty());
-    let all = all.and_then(|roster| roster.seats.iter().map(run).collect::<Option<Vec<_>>>());
-    let oldest = all.and_then(|all| all.into_iter().min());
-    latched.max(oldest).map(|release| release.to_string()).or(known)
+    let runs = |seat: &Seat<'_>| observed.releases.get(&seat.name).copied();
+    let roster = roster.filter(|roster| roster.foreign.is_empty());
+    let releases: Option<Vec<Release>> = roster.and_then(|roster| roster.seats.iter().map(runs).collect());
+    match releases.and_then(|releases| releases.into_iter().min()) {
+        Some(oldest) => Some(oldest.max(minimum_release(required_level(observed))).to_string()),
+        None => observed.status.kvorum_version.clone(),
+    }
 }
 
 /// The disks of members that were replaced.

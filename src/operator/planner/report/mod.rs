@@ -3,6 +3,7 @@
 
 mod conditions;
 mod data;
+mod feature_level;
 mod history;
 mod members;
 mod network;
@@ -17,13 +18,17 @@ use kvorum_api::{
     OperationKind, Phase, Replaced,
 };
 
+use super::feature::cluster_level;
 use super::names::selector;
 use super::observed::Observed;
 use super::plan::{Roster, founding};
-use super::reason::{Reason, TO_THE_SECOND};
+use super::reason::{Reason, TO_THE_SECOND, WaitingOn};
 use super::step::{Plan, Step};
 use super::timing;
 use super::validate::{Invalid, Validated};
+
+/// A condition's status, reason and message.
+type Verdict = (ConditionStatus, ConditionReason, String);
 
 /// The status and the event that a reconcile publishes.
 #[derive(Clone, Debug, PartialEq)]
@@ -96,6 +101,9 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
         leader: members.iter().find(|member| member.leader).map(|member| member.name.clone()),
         version: members::common_version(observed),
         kvorum_version: members::release(observed, roster.as_ref()).filter(|_| !given_up),
+        feature_level: cluster_level(observed)
+            .and_then(|level| level.0.try_into().ok())
+            .filter(|_| !given_up),
         image: observed.status.image.clone(),
         replicas: members::voters(&members, roster.as_ref()),
         ready_members: Some(format!("{ready}/{}", observed.spec.replicas)),
@@ -151,7 +159,7 @@ fn operation(observed: &Observed, outcome: Outcome<'_>) -> Option<Operation> {
     let before = observed.status.operation.as_ref().filter(|before| before.kind == kind);
     let started_at = before.and_then(|before| before.started_at.clone());
     let step = match &plan.step {
-        Step::Nothing => format!("wait: {}", plan.reason),
+        Step::Nothing => plan.waiting_on.as_ref().map_or("wait", WaitingOn::summary).to_owned(),
         step => step.to_string(),
     };
     let waiting_on = plan.waiting_on.as_ref().map(ToString::to_string);
@@ -234,11 +242,13 @@ fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
 fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>) -> Option<Event> {
     let before = observed.status.operation.as_ref();
     let now = status.operation.as_ref();
-    let told = |operation: Option<&Operation>| {
-        operation.map(|told| (told.member.clone(), told.step.clone(), told.waiting_on.clone()))
+    let key = |operation: Option<&Operation>| {
+        operation
+            .cloned()
+            .map(|Operation { member, step, reason, waiting_on, .. }| (member, step, reason, waiting_on))
     };
     if let (Some(plan), Some(operation)) = (outcome.plan(), now) {
-        if told(before) == told(now) {
+        if key(before) == key(now) {
             return None;
         }
         // What a step leads to goes without saying.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, TimingMode};
 use kvorum_core::types::MemberId;
 
-use super::conditions::Verdict;
+use super::Verdict;
 use crate::observed::{Measured, Observed};
 use crate::timing;
 

@@ -46,6 +46,8 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         no_space: false,
         position: None,
         epoch: None,
+        feature_level: None,
+        levels: None,
         list: healthy.then(|| list.clone()),
     };
     let answers = names.iter().map(|name| {

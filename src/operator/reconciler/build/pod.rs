@@ -13,7 +13,7 @@ use super::{
     CLUSTER_LABEL, LEARNER, LEAVING, MEMBER, MEMBER_LABEL, ROLE_LABEL, VOTER, addressing, headless_name,
     labels, match_labels, owned,
 };
-use crate::arguments::{Place, arguments};
+use crate::arguments::{Place, arguments, environment};
 use crate::names::{CLIENT_PORT, PEER_PORT};
 use crate::step::Launch;
 use crate::validate::Validated;
@@ -128,7 +128,7 @@ fn container(validated: &Validated, launch: &Launch, image: &Image, disk: Option
             &validated.spec,
             launch,
         )),
-        env: some_list(&settings.env),
+        env: some_list(&environment(&validated.spec)),
         ports: Some(vec![
             port("client", CLIENT_PORT),
             port("peer", PEER_PORT),

@@ -138,3 +138,28 @@ fn a_mark_that_somebody_spoiled_is_an_error() {
         assert!(error.contains(annotation) && error.contains(value) && error.contains(text), "{error}");
     }
 }
+
+#[test]
+fn the_feature_level_is_a_variable_and_never_a_flag() {
+    let container = |feature_level, settings| {
+        let validated = validated(KvorumClusterSpec { feature_level, pod: settings, ..Default::default() });
+        pod(&validated, &launch(&validated, 1, Birth::Join), &image(), None)
+            .spec
+            .unwrap()
+            .containers
+            .remove(0)
+    };
+    let limit = |value: &str| {
+        vec![EnvVar { name: "KVORUM_MAX_FEATURE_LEVEL".into(), value: Some(value.into()), value_from: None }]
+    };
+    let (unset, deferred) =
+        (container(None, PodSettings::default()), container(Some(0), PodSettings::default()));
+    assert_eq!((unset.env, deferred.env), (None, Some(limit("0"))));
+    assert_eq!(unset.args, deferred.args);
+
+    let own_variable = PodSettings { env: limit("0"), ..Default::default() };
+    assert_eq!(container(Some(1), own_variable).env, Some(limit("0")));
+    let own_flag =
+        PodSettings { extra_args: vec!["--kvorum-max-feature-level=0".into()], ..Default::default() };
+    assert_eq!(container(Some(1), own_flag).env, None);
+}

@@ -20,8 +20,8 @@ const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(60);
 /// Why the member is out: in its own words.
 pub(super) fn why(observed: &Observed, name: &MemberName) -> Option<(Refusal, String)> {
     match observed.answers.get(name)? {
-        Answer::Unborn(Unborn { stand: Stand::Refused, reason, .. }) => {
-            Some((Refusal::of(reason), reason.clone()))
+        Answer::Unborn(Unborn { stand: Stand::Refused, reason, reason_code, .. }) => {
+            Some((Refusal::classify(*reason_code, reason), reason.clone()))
         }
         Answer::Unfit { detail, .. } => Some((Refusal::DiskLost, detail.clone())),
         Answer::TooOld { needs } => {

@@ -84,7 +84,7 @@ fn a_life_that_is_lost_is_not_forgotten_and_an_earlier_one_is_begun_anew() {
         let best = if replicas == 2 { "db-0" } else { "db-2" };
         assert_eq!((plan.source.as_str(), plan.verdict), (best, RecoveryVerdict::LossPossible));
         assert!(
-            plan.why.iter().any(|why| why.contains("none of these disks is of the life")),
+            plan.why.iter().any(|why| why.contains("all surviving volumes predate recovery")),
             "{:?}",
             plan.why
         );

@@ -65,7 +65,8 @@ fn a_founder_that_has_yet_to_hear_of_its_cluster_has_not_failed() {
         let mut look = world.look();
         let disk = look.seen.disks[&late].mark.as_ref().and_then(|mark| mark.leave.clone());
         assert!(disk.is_some());
-        let unborn = Unborn { disk, stand: Stand::Meeting, reason: "meets the others".to_owned() };
+        let unborn =
+            Unborn { disk, stand: Stand::Meeting, reason: "meets the others".to_owned(), reason_code: None };
         look.seen.answers.insert(late.clone(), Answer::Unborn(unborn));
         let plan = world.pass_seeing(&look);
         assert!(!plan.step.changes_membership(), "{}: {}", plan.step, plan.reason);

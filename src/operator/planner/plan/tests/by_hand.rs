@@ -10,8 +10,8 @@ use crate::step::Step;
 
 const STRANGER: MemberId = MemberId(0xf0);
 
-const HANDS_OFF: &str = "rests: found unmanaged members: stranger; until you remove them, the operator adds no members and \
-     removes only members that lost their volume (http://10.0.0.9:2380)";
+const HANDS_OFF: &str = "rests: found unmanaged members: stranger (http://10.0.0.9:2380); until you remove them, the \
+     operator adds no members and removes only members that lost their volume";
 
 /// Somebody adds a member by hand, and it serves.
 pub(super) fn a_stranger_joins(world: &mut World) {

@@ -27,7 +27,7 @@ fn what_can_be_read_of_the_only_disk_that_is_left_begins_anew_when_a_person_agre
         let source = format!("db-{damaged}");
         assert_eq!((&plan.source, plan.verdict), (&source, RecoveryVerdict::LossPossible));
         assert_eq!(plan.absent, others.iter().map(|other| format!("db-{other}")).collect::<Vec<_>>());
-        let damage = format!("the disk of {source} is damaged and can be read up to entry 1.30000: ");
+        let damage = format!("the volume of {source} is damaged and readable only up to entry 1.30000: ");
         assert!(plan.why[0].starts_with(&damage), "{:?}", plan.why);
         confirm(&mut world);
         world.settle();
@@ -98,7 +98,7 @@ fn a_damaged_disk_of_a_later_life_is_told_beside_a_whole_one_of_the_life_before(
     assert!(story.last().is_some_and(|last| last.contains("confirm-recovery")), "{story:#?}");
     let plan = plan_of(&world);
     assert_ne!(plan.source, source.to_string());
-    let told = |why: &String| why.starts_with("the disk of db-1 is of the later epoch 1-");
+    let told = |why: &String| why.starts_with("the volume of db-1 has the later epoch 1-");
     assert!(plan.why.iter().any(told), "{:#?}", plan.why);
     world.spec.recovery.source = Some(source.to_string());
     world.settle();
@@ -118,7 +118,7 @@ fn damage_that_the_source_finds_when_it_is_to_begin_is_told_and_a_person_asked_a
     settle(&mut world);
     let plan = plan_of(&world);
     assert!(plan.begun.is_none() && plan.id != first, "{plan:?}");
-    assert!(plan.why.iter().any(|why| why.contains("can be read up to entry 1.40000")), "{:?}", plan.why);
+    assert!(plan.why.iter().any(|why| why.contains("readable only up to entry 1.40000")), "{:?}", plan.why);
     confirm(&mut world);
     world.settle();
     world.assert_at_rest();

@@ -1,6 +1,7 @@
 //! A roll that goes wrong stops by itself, says so, and goes on when the spec is mended.
 
 use kvorum_api::{Condition, ConditionReason, ConditionStatus, ConditionType, OperationKind, Phase};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 
 use super::model::World;
@@ -185,6 +186,7 @@ fn told_to_run(minor: u32) -> World {
         world.spec.image = Some(image.to_owned());
         world.releases.push((Settings::of(&world.spec), Release { major: 0, minor }));
         world.settle();
+        world.feature_level = FeatureLevel(1);
     }
     world
 }

@@ -6,6 +6,7 @@ mod by_hand;
 mod damaged;
 mod explore;
 mod failures;
+mod feature_level;
 mod halt;
 mod hibernate;
 mod meddled;

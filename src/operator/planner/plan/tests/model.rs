@@ -29,6 +29,7 @@ use crate::report::Event;
 use crate::settings::Settings;
 use crate::step::{Birth, Way};
 use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId, Release, Term};
 
@@ -107,6 +108,8 @@ pub(super) struct World {
     pub(super) releases: Vec<(Settings, Release)>,
     /// The oldest that understands what is on the disks.
     pub(super) needs: Release,
+    /// The cluster's feature level. Peers refuse a member whose release does not support it.
+    pub(super) feature_level: FeatureLevel,
     /// Disks, their lives, and processes, counted.
     made: u32,
     /// Lives that have leave to found the cluster, as their members remember.
@@ -212,6 +215,7 @@ impl World {
             hangs: false,
             releases: Vec::new(),
             needs: Release::default(),
+            feature_level: FeatureLevel::BASE,
             made: 0,
             leave: Shared::default(),
             registered: BTreeMap::new(),
@@ -279,6 +283,10 @@ impl World {
         self.release_of(process) < self.needs
     }
 
+    fn is_refused_by_peers(&self, process: &WorldProcess) -> bool {
+        FeatureLevel::supported_by(self.release_of(process)) < self.feature_level
+    }
+
     /// Its process runs on its data.
     pub(super) fn serves(&self, listed: &Listed) -> bool {
         let Some(name) = self.name_of(listed) else { return self.strangers.contains(&listed.id) };
@@ -287,7 +295,9 @@ impl World {
         disk.is_some_and(|disk| disk.epoch == self.epoch)
             && process.is_some_and(|process| {
                 let may = !process.holds && !process.refuses;
-                may && !self.is_broken(process) && !self.is_too_old(process)
+                may && !self.is_refused_by_peers(process)
+                    && !self.is_broken(process)
+                    && !self.is_too_old(process)
             })
             && !self.cut_off.contains(&name)
             && !self.unfit.contains(&name)

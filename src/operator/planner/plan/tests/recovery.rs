@@ -69,7 +69,7 @@ fn two_of_three_disks_lost_is_a_plan_that_waits_for_a_person() {
     let plan = plan_of(&world);
     assert_eq!((plan.source.as_str(), plan.verdict), ("db-1", RecoveryVerdict::LossPossible));
     assert_eq!(plan.absent, ["db-0", "db-2"]);
-    assert!(plan.why[0].starts_with("1 of 3 voters' disks are whole"), "{:?}", plan.why);
+    assert!(plan.why[0].starts_with("only 1 of 3 voter volumes survived intact"), "{:?}", plan.why);
     assert_eq!(plan.survivors.len(), 1);
     assert_eq!(plan.begun, None);
     assert_eq!(world.status.phase, Some(Phase::Unavailable));
@@ -148,27 +148,27 @@ fn whatever_makes_the_record_doubtful_makes_half_of_the_disks_no_proof() {
         world.settle();
     };
     let cases: [(&str, Happens<'_>); 6] = [
-        ("by hand", &|world| edit(world, MembershipMode::Open)),
-        ("by hand", &|world| {
+        ("manual membership changes", &|world| edit(world, MembershipMode::Open)),
+        ("manual membership changes", &|world| {
             // It is asked for again, and not yet rolled out.
             edit(world, MembershipMode::Open);
             world.spec.membership = MembershipMode::Managed;
             let _plan = world.pass(1.0, true);
         }),
-        ("by hand", &|world| {
+        ("manual membership changes", &|world| {
             // Opened after the loss: a majority that comes back for a moment is open, too.
             world.status.recovery.as_mut().expect("it is told").since = None;
             world.spec.membership = MembershipMode::Open;
         }),
-        ("nobody recorded", &|world| world.status = Default::default()),
-        ("had been begun", &|world| {
+        ("was not recorded", &|world| world.status = Default::default()),
+        ("change was in progress", &|world| {
             // Asked for and called off; the call may be on its way still.
             world.spec.replicas = 5;
             while !matches!(world.pass(0.0, true).step, Step::AddLearner { .. }) {}
             world.spec.replicas = 4;
             let _plan = world.pass(1.0, true);
         }),
-        ("the record is an old one", &|world| {
+        ("the recorded membership is stale", &|world| {
             let old = world.status.clone();
             world.spec.replicas = 5;
             world.settle();
@@ -550,10 +550,7 @@ fn a_second_recovery_does_not_go_backwards() {
     settle(&mut world);
     holds(&world, ConditionType::Recovery, ConditionStatus::True, ConditionReason::RecoveryRefused);
     let said = &world.status.operation.as_ref().expect("it waits").reason;
-    assert!(
-        said.contains("db-3, the best that is left, ends with entry 1.49990, and the cluster had been at"),
-        "{said}"
-    );
+    assert!(said.contains("db-3, ends at entry 1.49990, but the cluster had already reached"), "{said}");
     // A disk that is not behind is no step back.
     world.disks.get_mut(&before).expect("it has a disk").log.last += 10;
     settle(&mut world);

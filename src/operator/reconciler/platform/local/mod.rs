@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 use self::folder::Folder;
 use self::process::Processes;
 use super::{Event, Platform, PlatformError, Report};
-use crate::arguments::{Place, arguments};
+use crate::arguments::{Place, arguments, environment};
 use crate::names::{Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, discovery_name};
 use crate::observed::{Confirmed, DiskMark, Identity, Observed, Registry};
 use crate::step::{Launch, Step, Surroundings};
@@ -68,8 +68,8 @@ impl Local {
             quota_bytes: None,
         };
         let arguments = arguments(&self.addressing(), &place, &validated.spec, launch);
-        let env = validated.spec.pod.env.iter();
-        let env = env.filter_map(|env| Some((env.name.clone(), env.value.clone()?)));
+        let env = environment(&validated.spec).into_iter();
+        let env = env.filter_map(|env| Some((env.name, env.value?)));
         let mut command = tokio::process::Command::new(&self.server);
         // What is set for another server here would shadow these arguments, and a member refuses that.
         let set = std::env::vars_os().map(|(name, _)| name);

@@ -55,7 +55,7 @@ pub enum Error {
     InUse { path: String },
     #[error("this cluster's {ports} are in use by another cluster: stop that cluster first")]
     PortsInUse { ports: String },
-    #[error("{doing}")]
+    #[error("cannot {doing}")]
     Io {
         doing: String,
         #[source]

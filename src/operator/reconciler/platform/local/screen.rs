@@ -116,10 +116,7 @@ fn table(view: &View<'_>, columns: usize) -> Vec<String> {
     lines.extend(hanging("", &headline(name, status), columns));
     lines.extend(rows(name, status, addressing, columns));
     let operation = status.operation.as_ref();
-    let doing = operation.map_or("idle", |operation| match operation.step.starts_with("wait: ") {
-        true => "waiting",
-        false => &operation.step,
-    });
+    let doing = operation.map_or("idle", |operation| &operation.step);
     lines.extend(hanging("now    ", doing, columns));
     let ready = status.conditions.iter().find(|held| held.kind == ConditionType::Ready);
     let why = operation.map(|operation| &operation.reason).or(ready.map(|held| &held.message));

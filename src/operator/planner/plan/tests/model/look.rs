@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use kvorum_api::MembershipMode;
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::recovery::{CHECKSUM_OK, Position};
 use kvorum_core::types::{LogIndex, MemberId, Release};
 
@@ -217,7 +218,7 @@ impl World {
         }
         if process.refuses && self.data(name).is_none() {
             let reason = "no member has started on this disk".to_owned();
-            return Answer::Unborn(Unborn { disk: None, stand: Stand::Refused, reason });
+            return Answer::Unborn(Unborn { disk: None, stand: Stand::Refused, reason, reason_code: None });
         }
         if process.holds || process.refuses {
             let refused = process.refuses.then(|| "the token is for another disk".to_owned());
@@ -233,7 +234,9 @@ impl World {
             };
         };
         let quorate = self.quorate();
-        let leader = self.leader.filter(|_| quorate);
+        let leader = self.leader.filter(|_| quorate && !self.is_refused_by_peers(process));
+        let supported = FeatureLevel::supported_by(self.release_of(process));
+        let stored = self.feature_level.min(supported);
         let lag = if self.in_step.contains(&listed.id) { 0 } else { LAST / 2 };
         Answer::Told(Told {
             age: Duration::ZERO,
@@ -250,6 +253,8 @@ impl World {
                 .then(|| MemberList { members: (*self.list).clone(), seen: Some(LogIndex(self.changes)) }),
             position: leader.is_none().then(|| Box::new(self.position(name))),
             epoch: Some(self.epoch.clone()),
+            feature_level: Some(stored),
+            levels: Some(MemberLevels { stored, allowed: supported, supported }),
         })
     }
 
@@ -257,7 +262,8 @@ impl World {
     pub(super) fn unborn(&self, name: &MemberName) -> Unborn {
         let process = &self.processes[name];
         let life = self.disks.get(name).map(|disk| disk.life.clone());
-        let says = |stand, disk, reason: &str| Unborn { disk, stand, reason: reason.to_owned() };
+        let says =
+            |stand, disk, reason: &str| Unborn { disk, stand, reason: reason.to_owned(), reason_code: None };
         if let Some(reason) = self.refused.get(name) {
             return says(Stand::Refused, life, reason);
         }

@@ -226,7 +226,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         &[(When::Soon, |world| world.spec.image = Some("kvorum:good".to_owned()))],
     ),
     story(
-        "an older release halts a roll and is taken back",
+        "a rollback at feature level 0 is reverted",
         3,
         |world| image(world, "kvorum:second", 2),
         &[

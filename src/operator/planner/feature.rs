@@ -1,0 +1,80 @@
+//! The cluster's feature level as the operator sees it, and the spec fields that depend on it.
+//!
+//! The servers raise the level themselves. The operator passes `spec.featureLevel` to them as a limit, and uses
+//! the levels that they report to decide which releases may run.
+
+use kvorum_api::KvorumClusterSpec;
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::Release;
+
+use crate::names::MemberName;
+use crate::observed::Observed;
+
+/// A spec field that takes effect only at a certain feature level.
+struct GatedField {
+    path: &'static str,
+    /// Returns the level that the field's value needs, or `None` if the field is unset.
+    needs: fn(&KvorumClusterSpec) -> Option<FeatureLevel>,
+}
+
+/// A field listed here is reported by the FeatureLevelReady condition until the cluster reaches its level.
+/// Its flags must not be passed while it is in [`waiting_fields`], because 0.1 exits on an unknown flag.
+const GATED_FIELDS: &[GatedField] = &[GatedField { path: "spec.featureLevel", needs: requested_level }];
+
+/// Returns the fields of `spec` that need more than `level`, each with the level that it needs.
+pub(crate) fn waiting_fields(
+    spec: &KvorumClusterSpec,
+    level: FeatureLevel,
+) -> Vec<(&'static str, FeatureLevel)> {
+    let set = GATED_FIELDS.iter().filter_map(|field| Some((field.path, (field.needs)(spec)?)));
+    set.filter(|(_, needs)| *needs > level).collect()
+}
+
+/// Returns `spec.featureLevel`.
+pub(crate) fn requested_level(spec: &KvorumClusterSpec) -> Option<FeatureLevel> {
+    from_api(spec.feature_level)
+}
+
+/// Returns the cluster's level, or `None` if no member has ever reported one.
+///
+/// A healthy voter has applied every committed entry, so it overrides the last status. That matters after a
+/// recovery from a volume that predates the raise. Any other member may lag behind.
+pub(crate) fn cluster_level(observed: &Observed) -> Option<FeatureLevel> {
+    let members = || observed.told().map(|(_, member)| member);
+    let reported = members().filter_map(|member| member.feature_level).max();
+    match members().any(|member| member.healthy && !member.learner && member.feature_level.is_some()) {
+        true => reported,
+        false => reported.max(from_api(observed.status.feature_level)),
+    }
+}
+
+/// Returns the level that every member must support. A member's stored level rises before the cluster's level
+/// does, and that already ends rollback.
+pub(crate) fn required_level(observed: &Observed) -> FeatureLevel {
+    let stored = observed.told().filter_map(|(_, member)| Some(member.levels?.stored)).max();
+    stored.max(cluster_level(observed)).unwrap_or_default()
+}
+
+/// Returns the oldest release that can support `level`. An unknown level is newer than this operator.
+pub(crate) fn minimum_release(level: FeatureLevel) -> Release {
+    level.first_release().unwrap_or_else(|| Release { minor: Release::own().minor + 1, ..Release::own() })
+}
+
+/// Returns the members that are known to run a release without support for `level`.
+pub(crate) fn members_below(
+    observed: &Observed,
+    level: FeatureLevel,
+) -> impl Iterator<Item = (&MemberName, Release)> {
+    let minimum = minimum_release(level);
+    observed.releases.iter().map(|(name, runs)| (name, *runs)).filter(move |(_, runs)| *runs < minimum)
+}
+
+/// Returns the members that cannot take part because their release is too old for their data or their peers.
+pub(crate) fn incompatible_members(observed: &Observed) -> impl Iterator<Item = &MemberName> {
+    let refused = members_below(observed, required_level(observed)).map(|(name, _)| name);
+    observed.too_old().map(|(name, _)| name).chain(refused)
+}
+
+fn from_api(level: Option<i32>) -> Option<FeatureLevel> {
+    u32::try_from(level?).ok().map(FeatureLevel)
+}

@@ -1,0 +1,83 @@
+//! The FeatureLevelReady condition.
+
+use kvorum_api::ConditionReason::{
+    FeatureLevelAlreadyRaised, FeatureLevelCurrent, FeatureLevelDeferred, FeatureLevelPending, MembersTooOld,
+    StaleView,
+};
+use kvorum_api::ConditionStatus::{False, True, Unknown};
+use kvorum_core::feature::FeatureLevel;
+
+use super::Verdict;
+use crate::feature::{
+    cluster_level, incompatible_members, members_below, minimum_release, requested_level, required_level,
+    waiting_fields,
+};
+use crate::names::MemberName;
+use crate::observed::Observed;
+
+/// Returns `None` if the cluster uses nothing newer than 0.1, so that its status stays valid under the 0.1 CRD.
+pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
+    let requested = requested_level(&observed.spec);
+    let level = cluster_level(observed);
+    let waiting = waiting_fields(&observed.spec, level.unwrap_or_default());
+    if requested.is_none() && waiting.is_empty() && level.unwrap_or_default().is_base() {
+        return None;
+    }
+    let Some(level) = level else {
+        return Some((Unknown, StaleView, "no member has reported its feature level".to_owned()));
+    };
+    let verdict =
+        conflict(observed).or_else(|| waiting.first().map(|(field, needs)| pending(observed, field, *needs)));
+    Some(verdict.unwrap_or_else(|| reached(level, requested)))
+}
+
+/// Reports members or a spec that are behind a level that was already raised.
+fn conflict(observed: &Observed) -> Option<Verdict> {
+    let required = required_level(observed);
+    let release = minimum_release(required);
+    if let Some(members) = list(incompatible_members(observed)).filter(|_| !required.is_base()) {
+        let message = format!(
+            "{members} cannot join the cluster: feature level {required} requires Kvorum {release} or later; \
+             update spec.image"
+        );
+        return Some((False, MembersTooOld, message));
+    }
+    let requested = requested_level(&observed.spec).filter(|requested| *requested < required)?;
+    let message = format!(
+        "spec.featureLevel is {requested}, but the level was already raised to {required} and cannot be \
+         lowered; set it to {required} or remove it"
+    );
+    Some((False, FeatureLevelAlreadyRaised, message))
+}
+
+/// Explains why the cluster has not reached the level that `field` needs.
+fn pending(observed: &Observed, field: &str, needs: FeatureLevel) -> Verdict {
+    let waiting = format!("{field} is waiting for feature level {needs}");
+    if let Some(members) = list(members_below(observed, needs).map(|(name, _)| name)) {
+        let release = minimum_release(needs);
+        let message = format!("{waiting}: {members} must run Kvorum {release} or later; update spec.image");
+        return (False, MembersTooOld, message);
+    }
+    let limited =
+        observed.told().filter(|(_, member)| member.levels.is_some_and(|levels| levels.allowed < needs));
+    let cause = match list(limited.map(|(name, _)| name)) {
+        Some(members) => format!("a lower maximum feature level is still in effect on {members}"),
+        None => "the leader raises the level once all members are connected".to_owned(),
+    };
+    (False, FeatureLevelPending, format!("{waiting}: {cause}"))
+}
+
+fn reached(level: FeatureLevel, requested: Option<FeatureLevel>) -> Verdict {
+    if requested == Some(level) && level < FeatureLevel::LATEST {
+        let release = minimum_release(level);
+        let message =
+            format!("spec.featureLevel keeps the level at {level}; rollback to Kvorum {release} is possible");
+        return (True, FeatureLevelDeferred, message);
+    }
+    (True, FeatureLevelCurrent, format!("the cluster is at feature level {level}"))
+}
+
+fn list<'a>(members: impl Iterator<Item = &'a MemberName>) -> Option<String> {
+    let names: Vec<_> = members.map(ToString::to_string).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
