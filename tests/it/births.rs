@@ -94,7 +94,7 @@ fn a_disk_that_is_lost_on_the_way_makes_all_begin_again_with_a_new_token() {
         .await;
         until("db-0 to wait for db-2", SETTLES_WITHIN, async || {
             let state = client.state().await.map_err(|error| error.to_string())?;
-            holds(state.reason.contains("until 3 members are registered; 2 are"), &state.reason)
+            holds(state.reason.contains("2 of 3 members are registered"), &state.reason)
         })
         .await;
         // Whatever any of them acknowledges from now on counts.
@@ -196,7 +196,7 @@ fn by_the_records_of_a_domain() {
         let mut local = Local::new(bench);
         local.write(&spec(3));
         local.start();
-        says(&local, ConditionReason::RecordsIncomplete, "3 would be right").await;
+        says(&local, ConditionReason::RecordsIncomplete, "expected 3").await;
         // Members are known by other URLs than those that the platform gives them.
         let ports = until("the ports", SETTLES_WITHIN, async || {
             local.json("cluster.json").and_then(|held| held["basePort"].as_u64()).ok_or("none".to_owned())

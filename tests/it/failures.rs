@@ -118,11 +118,7 @@ fn a_member_on_the_disk_of_another_takes_no_part_and_is_replaced() {
             assert!(copied.expect("cp runs").success());
         });
         local.voters_become(&["db-0", "db-2", "db-3"]).await;
-        assert!(
-            local.told().contains("this disk is that of db-2, and db-1 is started on it"),
-            "{}",
-            local.told()
-        );
+        assert!(local.told().contains("the data directory belongs to db-2, not to db-1"), "{}", local.told());
         local.end(bench, load).await;
     });
 }
@@ -168,7 +164,7 @@ fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
         local.voters_become(&["db-0", "db-2", "db-3"]).await;
         load.progress(20, SETTLES_WITHIN).await;
         let told = local.told();
-        assert!(told.contains("its data differ from what a majority holds"), "{told}");
+        assert!(told.contains("data differs from the majority's"), "{told}");
         assert!(folder.join("data").exists(), "its disk is gone");
         for ordinal in [0, 2, 3] {
             let read = range(&local.client(&[ordinal]), &crate::range_request("canary")).await.kvs;

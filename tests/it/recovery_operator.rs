@@ -271,7 +271,7 @@ fn less_than_half_of_the_disks_waits_for_leave() {
         let plan = plan(&local).await;
         bench.note(&format!("{plan:?}"));
         assert_eq!((plan.source.as_str(), plan.verdict), ("db-4", RecoveryVerdict::LossPossible));
-        assert!(plan.why[0].starts_with("2 of 5 voters' disks are whole"), "{:?}", plan.why);
+        assert!(plan.why[0].starts_with("only 2 of 5 voter volumes survived intact"), "{:?}", plan.why);
         assert_eq!(plan.absent, ["db-0", "db-1", "db-2"]);
         let whole = plan.survivors.iter().filter(|left| left.checksum == "ok");
         let left: Vec<_> = whole.map(|left| (left.member.as_str(), left.last)).collect();
@@ -314,7 +314,7 @@ fn what_can_be_read_of_the_only_disk_that_is_left_comes_back_when_a_person_agree
         bench.note(&format!("{plan:?}"));
         assert_eq!((plan.source.as_str(), plan.verdict), ("db-1", RecoveryVerdict::LossPossible));
         assert!(
-            plan.why[0].starts_with("the disk of db-1 is damaged and can be read up to"),
+            plan.why[0].starts_with("the volume of db-1 is damaged and readable only up to"),
             "{:?}",
             plan.why
         );
@@ -367,7 +367,7 @@ fn an_open_membership_is_changed_by_hand_and_proves_nothing() {
         .await;
         local.lose_disks(&[0]);
         let plan = plan(&local).await;
-        assert!(plan.why.iter().any(|why| why.contains("by hand")), "{plan:?}");
+        assert!(plan.why.iter().any(|why| why.contains("manual membership changes")), "{plan:?}");
         awaits(&local, ConditionReason::AwaitingConfirmation).await;
         local.bring_back(&[0]);
         local.voters_become(&["db-0", "db-1"]).await;

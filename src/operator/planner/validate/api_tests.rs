@@ -68,7 +68,9 @@ fn every_field_of_the_spec_says_how_it_changes() {
         let schema = spec.pointer(&group.replace('/', "/properties/")).expect("the group is there");
         for (field, schema) in schema["properties"].as_object().expect("it has fields") {
             let says = schema["description"].as_str().unwrap_or_default();
-            let how = ["Live", "Rolling", "NewMembersOnly", "Immutable"].iter().any(|how| says.contains(how));
+            let how = ["rolling update", "does not restart Pods", "Immutable"]
+                .iter()
+                .any(|how| says.replace('\n', " ").contains(how));
             // Of a group, its fields say it.
             let said_inside = schema.get("properties").is_some();
             assert!(!says.is_empty() && (how || said_inside), "{group}/{field}: {says}");

@@ -11,8 +11,8 @@ pub(super) fn name(name: &str) -> Vec<String> {
     let characters = name.chars().count();
     if characters > NAME_CHARACTERS_MAX {
         wrong.push(format!(
-            "metadata.name is {name}, {characters} characters: must be at most {NAME_CHARACTERS_MAX}, since members \
-             and Services are named after it"
+            "metadata.name is {name}, {characters} characters: must be at most {NAME_CHARACTERS_MAX} \
+             because Pod and Service names derive from it"
         ));
     }
     let inside = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -21,8 +21,8 @@ pub(super) fn name(name: &str) -> Vec<String> {
         && !name.ends_with('-');
     if !label {
         wrong.push(format!(
-            "metadata.name is {name}: must begin with a letter and hold only lower-case letters, digits and dashes, \
-             since it becomes a DNS label"
+            "metadata.name is {name}: must be a DNS label (lowercase letters, digits and dashes, \
+             starting with a letter)"
         ));
     }
     wrong
@@ -55,15 +55,14 @@ pub(super) fn spec(spec: &KvorumClusterSpec) -> Vec<String> {
     match quantity(size) {
         None => wrong.push(format!("spec.storage.size is {size}: must be a quantity such as 8Gi")),
         Some(bytes) if bytes <= 0.0 => {
-            wrong.push(format!("spec.storage.size is {size}: must be more than nothing, such as 8Gi"));
+            wrong.push(format!("spec.storage.size is {size}: must be greater than zero, such as 8Gi"));
         }
         Some(_) => {}
     }
     let recovery = &spec.recovery;
     if let Some(source) = recovery.source.as_ref().filter(|source| recovery.treat_as_lost.contains(source)) {
         wrong.push(format!(
-            "spec.recovery.source is {source}: it stands in spec.recovery.treatAsLost too; a member that is lost \
-             cannot be the source"
+            "spec.recovery.source is {source}: must not also be listed in spec.recovery.treatAsLost"
         ));
     }
     wrong.extend(bootstrap(&spec.bootstrap));
@@ -79,11 +78,11 @@ fn pod(pod: &PodSettings) -> Vec<String> {
     };
     let variable = pod.env.iter().any(|variable| variable.name == "ETCD_FORCE_NEW_CLUSTER");
     let sets = variable.then_some("env sets ETCD_FORCE_NEW_CLUSTER");
-    let holds = pod.extra_args.iter().any(flag).then_some("extraArgs holds --force-new-cluster");
+    let holds = pod.extra_args.iter().any(flag).then_some("extraArgs contains --force-new-cluster");
     let wrong = |what| {
         format!(
-            "spec.pod.{what}: it would have every member that starts begin a cluster of its own; spec.recovery brings \
-             back a lost majority"
+            "spec.pod.{what}: each member would start its own cluster; remove it and use spec.recovery \
+             after quorum loss"
         )
     };
     sets.into_iter().chain(holds).map(wrong).collect()
@@ -94,10 +93,10 @@ fn bootstrap(bootstrap: &Bootstrap) -> Vec<String> {
     let Bootstrap { static_list, discovery, srv } = bootstrap;
     let ways =
         [("static", static_list.is_some()), ("discovery", discovery.is_some()), ("srv", srv.is_some())];
-    let mut wrong = Vec::from_iter(one_of("spec.bootstrap", "way to form the cluster", &ways, "static"));
+    let mut wrong = Vec::from_iter(one_of("spec.bootstrap", &ways, "static"));
     if let Some(DiscoveryBootstrap { url, etcd, service }) = discovery {
         let ways = [("url", url.is_some()), ("etcd", etcd.is_some()), ("service", service.is_some())];
-        wrong.extend(one_of("spec.bootstrap.discovery", "service", &ways, "service"));
+        wrong.extend(one_of("spec.bootstrap.discovery", &ways, "service"));
         if let Some(url) = url.as_ref().filter(|url| !is_token_url(url)) {
             wrong.push(format!(
                 "spec.bootstrap.discovery.url is {url}: must be http[s]://HOST:PORT/PATH/TOKEN"
@@ -109,17 +108,17 @@ fn bootstrap(bootstrap: &Bootstrap) -> Vec<String> {
         };
         if let Some((plain, tls)) = begins("http:").zip(begins("https:")) {
             wrong.push(format!(
-                "spec.bootstrap.discovery.etcd.endpoints holds {plain} beside {tls}: must be http:// or https:// all of \
-                 them"
+                "spec.bootstrap.discovery.etcd.endpoints mixes {plain} and {tls}: all endpoints must \
+                 use the same scheme"
             ));
         }
         if let Some(token) = etcd.iter().map(|etcd| &etcd.token).find(|token| token.contains('/')) {
-            wrong.push(format!("spec.bootstrap.discovery.etcd.token is {token}: must hold no slash"));
+            wrong.push(format!("spec.bootstrap.discovery.etcd.token is {token}: must not contain a slash"));
         }
     }
     if let Some(SrvBootstrap { domain, own }) = srv {
         let ways = [("domain", domain.is_some()), ("own", own.is_some())];
-        wrong.extend(one_of("spec.bootstrap.srv", "records", &ways, "own"));
+        wrong.extend(one_of("spec.bootstrap.srv", &ways, "own"));
         if let Some(domain) = domain.as_ref().filter(|domain| !is_domain(domain)) {
             wrong.push(format!(
                 "spec.bootstrap.srv.domain is {domain}: must be a domain such as cluster.example.com"
@@ -130,15 +129,16 @@ fn bootstrap(bootstrap: &Bootstrap) -> Vec<String> {
 }
 
 /// Says what is wrong unless exactly one of the fields of `field` is set.
-fn one_of(field: &str, what: &str, ways: &[(&str, bool)], such_as: &str) -> Option<String> {
+fn one_of(field: &str, ways: &[(&str, bool)], such_as: &str) -> Option<String> {
     let held: Vec<_> = ways.iter().filter(|(_, held)| *held).map(|(name, _)| *name).collect();
     let (last, others) = ways.split_last()?;
     let others: Vec<_> = others.iter().map(|(name, _)| *name).collect();
-    let right = format!("must hold exactly one of {} and {}", others.join(", "), last.0);
+    let right = format!("set exactly one of {} and {}", others.join(", "), last.0);
     match held.len() {
-        0 => Some(format!("{field} names no {what}: {right}, such as {such_as}: {{}}")),
+        0 => Some(format!("{field} is empty: {right}, such as {such_as}: {{}}")),
         1 => None,
-        _ => Some(format!("{field} holds {}: {right}", held.join(" "))),
+        _ if ways.len() == 2 => Some(format!("{field} sets {}: {right}", held.join(" and "))),
+        _ => Some(format!("{field} sets {}: {right}", held.join(" "))),
     }
 }
 
@@ -167,22 +167,16 @@ pub(super) fn change(spec: &KvorumClusterSpec, old: &KvorumClusterSpec) -> Vec<S
     if let (Some(bytes), Some(old_bytes)) = (quantity(size), quantity(old_size))
         && bytes < old_bytes
     {
-        wrong.push(format!(
-            "spec.storage.size is {size}: a disk cannot shrink; it must be {old_size} or more"
-        ));
+        wrong.push(format!("spec.storage.size is {size}: volumes cannot shrink; use {old_size} or more"));
     }
     if spec.storage.class_name != old.storage.class_name {
         let is = spec.storage.class_name.as_deref().unwrap_or("not set");
         let was = old.storage.class_name.as_deref().unwrap_or("no value");
-        wrong
-            .push(format!("spec.storage.className is {is}: it cannot change after creation; put back {was}"));
+        wrong.push(format!("spec.storage.className is {is}: the field is immutable; revert it to {was}"));
     }
     if spec.bootstrap != old.bootstrap {
         let [is, was] = [spec, old].map(|spec| way(&spec.bootstrap));
-        wrong.push(format!(
-            "spec.bootstrap is {is}: it cannot change after creation, since it only matters while the cluster forms; \
-             put back {was}"
-        ));
+        wrong.push(format!("spec.bootstrap is {is}: the field is immutable; revert it to {was}"));
     }
     wrong
 }

@@ -36,6 +36,7 @@ fn wrong_documents_are_told_field_value_and_what_would_be_right() {
             json!({ "timing": { "heartbeatIntervalMs": 0 } }),
             "spec.timing.heartbeatIntervalMs is 0: must be 1 or more",
         ),
+        (json!({ "featureLevel": 2 }), "spec.featureLevel is 2: must be 1 or less"),
         (json!({ "snapshotCount": -1 }), "spec.snapshotCount is -1: must be 1 or more"),
         (
             json!({ "recovery": { "policy": "Never" } }),
@@ -127,29 +128,29 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
                 "spec.autoCompaction.retention is 1h: with mode Revision it must be a number of revisions, such as 10000",
             ),
         ),
-        (None, size("0Gi"), Some("spec.storage.size is 0Gi: must be more than nothing, such as 8Gi")),
+        (None, size("0Gi"), Some("spec.storage.size is 0Gi: must be greater than zero, such as 8Gi")),
         (Some(size("1Gi")), size("1Gi"), None),
         (Some(size("1Gi")), size("1.5Gi"), None),
         (
             Some(size("1Gi")),
             size("1G"),
-            Some("spec.storage.size is 1G: a disk cannot shrink; it must be 1Gi or more"),
+            Some("spec.storage.size is 1G: volumes cannot shrink; use 1Gi or more"),
         ),
         (Some(class("fast")), class("fast"), None),
         (
             Some(class("fast")),
             class("slow"),
-            Some("spec.storage.className is slow: it cannot change after creation; put back fast"),
+            Some("spec.storage.className is slow: the field is immutable; revert it to fast"),
         ),
         (
             Some(class("fast")),
             json!({}),
-            Some("spec.storage.className is not set: it cannot change after creation; put back fast"),
+            Some("spec.storage.className is not set: the field is immutable; revert it to fast"),
         ),
         (
             Some(json!({})),
             class("fast"),
-            Some("spec.storage.className is fast: it cannot change after creation; put back no value"),
+            Some("spec.storage.className is fast: the field is immutable; revert it to no value"),
         ),
         (None, bootstrap(json!({ "static": {} })), None),
         (None, bootstrap(json!({ "discovery": { "service": {} } })), None),
@@ -168,29 +169,25 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
         (
             None,
             bootstrap(json!({})),
-            Some(
-                "spec.bootstrap names no way to complete bootstrap: must hold exactly one of static, \
-                 discovery and srv, such as static: {}",
-            ),
+            Some("spec.bootstrap is empty: set exactly one of static, discovery and srv, such as static: {}"),
         ),
         (
             None,
             bootstrap(json!({ "static": {}, "srv": { "own": {} } })),
-            Some("spec.bootstrap holds static srv: must hold exactly one of static, discovery and srv"),
+            Some("spec.bootstrap sets static srv: set exactly one of static, discovery and srv"),
         ),
         (
             None,
             bootstrap(json!({ "discovery": {} })),
             Some(
-                "spec.bootstrap.discovery names no service: must hold exactly one of url, etcd and service, such as service: {}",
+                "spec.bootstrap.discovery is empty: set exactly one of url, etcd and service, such as \
+                 service: {}",
             ),
         ),
         (
             None,
             bootstrap(json!({ "discovery": { "url": "http://h/t", "service": {} } })),
-            Some(
-                "spec.bootstrap.discovery holds url service: must hold exactly one of url, etcd and service",
-            ),
+            Some("spec.bootstrap.discovery sets url service: set exactly one of url, etcd and service"),
         ),
         (None, token_url("http://h/t/"), None),
         (None, token_url("https://discovery.etcd.io/abc"), None),
@@ -222,25 +219,24 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
                 "discovery": { "etcd": { "endpoints": ["https://h:1", "http://h:2", "h:3"], "token": "t" } }
             })),
             Some(
-                "spec.bootstrap.discovery.etcd.endpoints holds http://h:2 beside https://h:1: must be http:// or https:// all of them",
+                "spec.bootstrap.discovery.etcd.endpoints mixes http://h:2 and https://h:1: all \
+                 endpoints must use the same scheme",
             ),
         ),
         (
             None,
             bootstrap(json!({ "discovery": { "etcd": { "endpoints": ["h:1"], "token": "a/b" } } })),
-            Some("spec.bootstrap.discovery.etcd.token is a/b: must hold no slash"),
+            Some("spec.bootstrap.discovery.etcd.token is a/b: must not contain a slash"),
         ),
         (
             None,
             bootstrap(json!({ "srv": {} })),
-            Some(
-                "spec.bootstrap.srv names no records: must hold exactly one of domain and own, such as own: {}",
-            ),
+            Some("spec.bootstrap.srv is empty: set exactly one of domain and own, such as own: {}"),
         ),
         (
             None,
             bootstrap(json!({ "srv": { "domain": "a.b", "own": {} } })),
-            Some("spec.bootstrap.srv holds domain own: must hold exactly one of domain and own"),
+            Some("spec.bootstrap.srv sets domain and own: set exactly one of domain and own"),
         ),
         (
             None,
@@ -252,22 +248,19 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
             Some(token_url("http://h/t")),
             token_url("http://h/u"),
             Some(
-                "spec.bootstrap is discovery.url http://h/u: it cannot change after creation, since it only matters while the cluster forms; put back discovery.url http://h/t",
+                "spec.bootstrap is discovery.url http://h/u: the field is immutable; revert it to \
+                 discovery.url http://h/t",
             ),
         ),
         (
             Some(bootstrap(json!({ "srv": { "own": {} } }))),
             json!({}),
-            Some(
-                "spec.bootstrap is static: it cannot change after creation, since it only matters while the cluster forms; put back srv.own",
-            ),
+            Some("spec.bootstrap is static: the field is immutable; revert it to srv.own"),
         ),
         (
             Some(json!({})),
             bootstrap(json!({ "srv": { "own": {} } })),
-            Some(
-                "spec.bootstrap is srv.own: it cannot change after creation, since it only matters while the cluster forms; put back static",
-            ),
+            Some("spec.bootstrap is srv.own: the field is immutable; revert it to static"),
         ),
         (
             Some(bootstrap(
@@ -275,7 +268,8 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
             )),
             bootstrap(json!({ "discovery": { "service": {} } })),
             Some(
-                "spec.bootstrap is discovery.service: it cannot change after creation, since it only matters while the cluster forms; put back discovery.etcd t at h:1,h:2",
+                "spec.bootstrap is discovery.service: the field is immutable; revert it to \
+                 discovery.etcd t at h:1,h:2",
             ),
         ),
         (Some(json!({ "bootstrap": { "static": {} } })), json!({}), None),
@@ -286,23 +280,23 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
             None,
             json!({ "pod": { "extraArgs": ["--log-level=debug", "-force-new-cluster=true"] } }),
             Some(
-                "spec.pod.extraArgs holds --force-new-cluster: it would have every member that starts begin a cluster of its own; spec.recovery brings back a lost majority",
+                "spec.pod.extraArgs contains --force-new-cluster: each member would start its own \
+                 cluster; remove it and use spec.recovery after quorum loss",
             ),
         ),
         (
             None,
             json!({ "pod": { "env": [{ "name": "ETCD_FORCE_NEW_CLUSTER", "value": "true" }] } }),
             Some(
-                "spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: it would have every member that starts begin a cluster of its own; spec.recovery brings back a lost majority",
+                "spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: each member would start its own cluster; \
+                 remove it and use spec.recovery after quorum loss",
             ),
         ),
         (None, json!({ "recovery": { "treatAsLost": ["db-1"] } }), None),
         (
             None,
             json!({ "recovery": { "source": "db-1", "treatAsLost": ["db-0", "db-1"] } }),
-            Some(
-                "spec.recovery.source is db-1: it stands in spec.recovery.treatAsLost too; a member that is lost cannot be the source",
-            ),
+            Some("spec.recovery.source is db-1: must not also be listed in spec.recovery.treatAsLost"),
         ),
     ]
 }
