@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kvorum::client::{Consistency, Role};
+use kvorum::reason::ReasonCode;
 
 use crate::common::address::{Address, Port};
 use crate::common::bench::{Bench, Turn, our_story, story};
@@ -225,7 +226,9 @@ fn a_disk_that_this_release_does_not_understand_is_refused() {
         document["readableSince"] = "99.1".into();
         std::fs::write(&path, document.to_string()).expect("it is written");
         member.start();
-        says(member, "refused", "this disk needs kvorum 99.1 or later").await;
+        says(member, "refused", "the data directory needs kvorum 99.1 or later").await;
+        let state = member.state().await.expect("the member responds");
+        assert_eq!(state.reason_code, Some(ReasonCode::DataTooNew));
         member.stop().await;
         document["readableSince"] = own;
         std::fs::write(&path, document.to_string()).expect("it is written");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvorum::client::{Agreement, MemberState, ServerState};
+use kvorum::reason::ReasonCode;
 
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::call::answer;
@@ -51,6 +52,7 @@ async fn is_out(member: &Member) -> MemberState {
     until(&format!("{} to step out", member.name), PATIENCE, async || {
         let said = member.state().await?;
         holds(said.state == ServerState::Safe, &said)?;
+        assert_eq!(said.reason_code, Some(ReasonCode::DataCorrupt));
         Ok(said)
     })
     .await
@@ -66,10 +68,10 @@ fn a_member_whose_data_differ_steps_out_for_ever_and_the_others_serve() {
         let said = is_out(&cluster.members[1]).await;
         bench.note(&said.reason);
         assert!(
-            said.reason.starts_with("its data differ from what a majority holds: at revision "),
+            said.reason.starts_with("this member's data differs from the majority's: at revision "),
             "{said:?}"
         );
-        assert!(said.position.checksum.contains("its data differ"), "{said:?}");
+        assert!(said.position.checksum.contains("this member's data differs"), "{said:?}");
         assert_eq!(said.waiting_for.len(), 0);
 
         // Alive, not ready, no part of anything; the same after a restart.
@@ -143,7 +145,7 @@ fn without_a_majority_nobody_steps_out_and_the_leader_says_who_differs() {
         })
         .await;
         bench.note(&found.detail);
-        let silent = format!("{} has not told", cluster.members[2].name);
+        let silent = format!("{} did not respond", cluster.members[2].name);
         assert!(found.detail.contains(&silent), "{found:?}");
         for at in [0, 1] {
             assert_eq!(cluster.members[at].state().await.expect("it serves").state, ServerState::Voter);

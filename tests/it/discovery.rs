@@ -7,6 +7,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use kvorum::reason::ReasonCode;
+
 use crate::bootstrap::{Identities, identities};
 use crate::common::address::{Address, Port};
 use crate::common::bench::{Bench, Turn, our_story, story};
@@ -234,7 +236,7 @@ fn a_service_that_forgets_everybody_is_told_again_by_those_who_know_each_other()
         members[1].kill();
         members[2].start();
         for at in [0, 2] {
-            says(&members[at], "starting", "waits until every member of the plan has been met").await;
+            says(&members[at], "starting", "waiting for all initial members to respond").await;
         }
         service.kill();
         service.forget();
@@ -337,12 +339,14 @@ fn what_no_waiting_mends_is_final_and_said_once() {
         members[1].flags.push("--kvorum-hold-when-refused".to_owned());
         members[1].start();
         let reason = says(&members[1], "refused", "discovery: cluster is full").await;
+        let state = members[1].state().await.expect("the member responds");
+        assert_eq!(state.reason_code, Some(ReasonCode::DiscoveryTokenUsed));
         bench.note(&reason);
         let health = members[1].client().health().await.expect("it answers");
         assert!(!health.healthy && health.reason.contains("discovery: cluster is full"), "{health:?}");
         let alive = members[1].client().http_get("/livez").await.expect("it answers");
         assert_eq!(alive.code, 200);
-        let shown = members[1].log_text().matches("the member cannot come to a cluster").count();
+        let shown = members[1].log_text().matches("member cannot start").count();
         assert_eq!(shown, 1, "said once");
         members[1].stop().await;
 
@@ -380,7 +384,7 @@ fn a_service_that_is_away_is_tried_again_and_given_up_in_time() {
         let addresses = addresses(3);
         let mut members = strangers(bench, &bench.server, &addresses, 0..1, &url);
         members[0].start();
-        bench.note(&says(&members[0], "starting", "does not answer").await);
+        bench.note(&says(&members[0], "starting", "is unreachable").await);
         service.start().await;
         serve(&mut members).await;
 

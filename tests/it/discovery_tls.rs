@@ -188,24 +188,24 @@ fn whoever_is_not_let_in_or_trusts_nobody_there_says_why() {
             (
                 &["key"],
                 &[format!("--discovery-key={}", guarded.client.certificate.display())],
-                "holds no private key in PEM",
+                "contains no PEM private key",
             ),
             // Somebody may mend the service.
             (
                 &["cacert"],
                 &[format!("--discovery-cacert={}", stranger.file.display())],
-                "its certificate is signed by none of the CAs that are trusted here",
+                "the server's certificate is not signed by a trusted CA",
             ),
             (
                 &["endpoints"],
                 &[format!("--discovery-endpoints=https://{ca_itself}")],
-                "its certificate is a CA's; one that is signed by that CA would be right",
+                "the server presented a CA certificate; give it a certificate signed by that CA",
             ),
-            (&["cert", "key"], &[], "it asks for a client certificate"),
+            (&["cert", "key"], &[], "the server requires a client certificate"),
             (
                 &["endpoints"],
                 &[format!("--discovery-endpoints={speaks_plain}")],
-                "it ends the connection when TLS begins",
+                "the server closed the connection during the TLS handshake",
             ),
         ];
         for (without, with, words) in cases {
@@ -304,9 +304,9 @@ fn a_v2_service_is_reached_by_tls_straight_and_through_a_proxy() {
         let stranger = Authority::new(bench.folder(), "stranger").file;
         let lost = Some(format!("--discovery-proxy=http://{proxy}"));
         for (trusted, proxy, words) in [
-            (&nowhere, None, "set SSL_CERT_FILE to a PEM file that holds the server's CA"),
-            (&stranger, None, "its certificate is signed by none of the CAs that are trusted here"),
-            (&ca.file, lost, "does not lead to 127.0.0.1"),
+            (&nowhere, None, "set SSL_CERT_FILE to a PEM file that contains the server's CA"),
+            (&stranger, None, "the server's certificate is not signed by a trusted CA"),
+            (&ca.file, lost, "refused to connect to 127.0.0.1"),
         ] {
             let url = format!("--discovery=https://{at}/token");
             let flags: Vec<_> =

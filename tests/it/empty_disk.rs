@@ -159,7 +159,11 @@ fn a_single_member_founds_only_on_the_disk_that_was_given_leave() {
         let holds_for_leave = async |member: &Member| {
             until("the member to wait for leave", PATIENCE, async || {
                 let state = member.state().await?;
-                holds(state.state == ServerState::Hold && state.reason.contains("waits for leave"), &state)?;
+                holds(
+                    state.state == ServerState::Hold
+                        && state.reason.contains("waiting for a bootstrap grant"),
+                    &state,
+                )?;
                 Ok(state.position.disk)
             })
             .await

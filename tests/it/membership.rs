@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use kvorum::client::{Client, Code, Error, Role};
+use kvorum::reason::ReasonCode;
 use kvorum::types::{LogIndex, MemberId};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::ProstCodec;
@@ -200,7 +201,7 @@ fn a_managed_membership_is_changed_by_its_manager_only() {
         let flags = vec!["--kvorum-managed-membership".to_owned()];
         let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
         let before = cluster.leadership().await;
-        let text = "etcdserver: the membership is managed by an operator, which must know of every change: edit the \
+        let text = "etcdserver: the membership is managed by an operator; edit the \
                     KvorumCluster (spec.replicas, or the annotation kvorum.dev/replace), or set its spec.membership \
                     to Open first";
         let refused = (text, Code::FailedPrecondition);
@@ -239,6 +240,7 @@ fn a_leader_with_a_managed_membership_refuses_what_others_pass_on() {
         let error =
             open.add_member(&nobody(1), Role::Learner, None).await.expect_err("the leader is managed");
         assert!(error.text().unwrap_or_default().contains("managed by an operator"), "{error:?}");
+        assert_eq!(error.reason(), Some(ReasonCode::MembershipManaged));
     });
 }
 
@@ -259,6 +261,7 @@ fn a_change_may_name_the_membership_it_was_decided_on() {
         for stale in [seen, LogIndex(seen.0 - 1)] {
             let change = follower.client().add_member(&nobody(2), Role::Learner, Some(stale)).await;
             let error = change.expect_err("the membership has moved");
+            assert_eq!(error.reason(), Some(ReasonCode::MembershipChanged));
             let text = error.text().unwrap_or_default();
             assert!(text.contains(&format!("it is now at {now}")), "{error:?}");
             assert_eq!(error.code(), Some(Code::FailedPrecondition));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum::client::{MemberState, Role};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum::reason::ReasonCode;
 use kvorum::recovery::{Epoch, Position, Token};
 
 use crate::common::bench::{Bench, Turn, our_story};
@@ -93,6 +94,7 @@ fn a_damaged_log_is_told_with_its_place_and_the_position_of_its_valid_part() {
         edit::damage_log(&cluster.members[1].data_dir, "key-30");
         cluster.members[1].start();
         let said = in_state(&cluster.members[1], "safe").await;
+        assert_eq!(said.reason_code, Some(ReasonCode::DataCorrupt));
         bench.note(&format!("{}: {:?}", said.reason, said.position));
         let position = said.position;
         assert!(position.checksum.contains("corrupt at offset"), "{}", position.checksum);
@@ -110,7 +112,7 @@ fn without_the_checkpoint_that_the_log_goes_on_from_a_member_stays_out_and_says_
         std::fs::remove_dir_all(member.data_dir.join("member/snap")).expect("it is there");
         member.start();
         let said = in_state(member, "safe").await;
-        assert!(said.reason.contains("no checkpoint holds what comes before the log"), "{said:?}");
+        assert!(said.reason.contains("the checkpoint that precedes the WAL is missing"), "{said:?}");
         // What was let go of still lies in the log's files.
         assert!(said.position.salvageable && !said.position.is_whole(), "{said:?}");
     });
@@ -273,13 +275,14 @@ fn a_token_for_another_disk_or_another_state_of_it_is_refused_and_told() {
         let other_disk = Token { disk: right.disk ^ 1, ..right.clone() };
         let other_member = held(&mut cluster.members[1]).await;
         for (wrong, says) in [
-            (other_disk, "it is for disk"),
-            (token(&moved, "1-aa", 0), "the log ended with entry"),
-            (token(&other_member, "1-aa", 0), "it is for member"),
+            (other_disk, "issued for data directory"),
+            (token(&moved, "1-aa", 0), "a log that ends at entry"),
+            (token(&other_member, "1-aa", 0), "issued for member"),
         ] {
             let member = &mut cluster.members[0];
             with_flag(member, &format!("--kvorum-recover={wrong}"));
             let said = in_state(member, "refused").await;
+            assert_eq!(said.reason_code, Some(ReasonCode::InvalidConfiguration));
             assert!(said.reason.contains(says), "{wrong}: {}", said.reason);
             assert_eq!((said.position.last(), said.position.epoch), (position.last(), Epoch::default()));
             assert_eq!(member.client().http_get("/livez").await.expect("it answers probes").code, 200);
@@ -391,7 +394,7 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         let path = |member: &Member| member.data_dir.to_str().expect("a path is text").to_owned();
         let dirs: Vec<String> = cluster.members.iter().map(path).collect();
         let refused = recover(&["inspect", &dirs[0]]).expect_err("a server runs on it");
-        assert!(refused.contains("another process holds it"), "{refused}");
+        assert!(refused.contains("locked by another process"), "{refused}");
         all_on_disk(&mut cluster, 2).await;
         cluster.members.iter_mut().for_each(Member::kill);
         let table = recover(&["inspect", &dirs[0], &dirs[1], &dirs[2]]).expect("three disks are there");
@@ -400,10 +403,10 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         let seen: serde_json::Value = serde_json::from_str(&seen).expect("it is JSON");
         assert_eq!(seen[0]["position"]["config"]["voters"].as_array().map(Vec::len), Some(3));
         let missing = recover(&["inspect", "/nowhere"]).expect_err("there is nothing");
-        assert!(missing.contains("/nowhere: it is not the data directory of a member"), "{missing}");
+        assert!(missing.contains("/nowhere: not a member data directory"), "{missing}");
 
         let enough = recover(&["plan", &dirs[1], &dirs[2]]).expect_err("two of three are a majority");
-        assert!(enough.contains("2 of 3 voters have a whole disk"), "{enough}");
+        assert!(enough.contains("2 of 3 voters have intact volumes"), "{enough}");
         let unknown = recover(&["plan", &dirs[2]]).expect_err("the others may come back");
         assert!(unknown.contains("--lost="), "{unknown}");
         let others =
@@ -432,7 +435,11 @@ fn by_hand_the_directories_that_are_left_come_to_a_plan_and_the_source_begins_an
         assert!(again.contains("already"), "{again}");
         fail_after_the_decision(&cluster.members[0].data_dir, &plan, &shown, &copied);
         let again = recover(&["apply", &plan_flag, &lost, &dirs[2]]).expect("it is finished");
-        assert!(again.contains("what was begun") && again.contains("is finished"), "{again}");
+        assert!(
+            again.contains("completed the interrupted recovery")
+                && again.contains("as a single-member cluster"),
+            "{again}"
+        );
 
         cluster.start().await;
         let read = range(&cluster.client(), &crate::range_request("key")).await;
@@ -489,7 +496,7 @@ async fn begin_damaged(bench: &Bench, cluster: &mut Cluster, lost: &str) {
     let shown: serde_json::Value = serde_json::from_str(&shown).expect("it is JSON");
     assert_eq!((shown["verdict"].as_str(), shown["source"].as_str()), (Some("LossPossible"), Some(&*dir)));
     let why = shown["why"][0].as_str().expect("a reason");
-    assert!(why.contains("is damaged and can be read up to entry"), "{why}");
+    assert!(why.contains("is damaged and readable only up to entry"), "{why}");
     let plan = shown["plan"].as_str().expect("a plan has a name");
     recover(&["apply", &format!("--plan={plan}"), lost, &dir]).expect("the plan is carried out");
     let copied =

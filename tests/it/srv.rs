@@ -12,6 +12,7 @@ use hickory_server::store::in_memory::InMemoryZoneHandler;
 use hickory_server::zone_handler::{AxfrPolicy, Catalog, ZoneType};
 use kvorum::bootstrap::{InitialCluster, ids};
 use kvorum::client::Names;
+use kvorum::reason::ReasonCode;
 use kvorum::types::MemberId;
 use tokio::net::UdpSocket;
 
@@ -264,7 +265,9 @@ fn partial_records_are_final_in_time_and_a_wrong_scheme_at_once() {
         let mut stage = Stage::set(bench, &more).await;
         stage.dns.list(SERVERS, &[0, 1], PEER_PORT).await;
         stage.members[0].start();
-        says(&stage.members[0], "refused", "3 would be right, and that did not change within 2s").await;
+        says(&stage.members[0], "refused", "expected 3; gave up after 2s").await;
+        let state = stage.members[0].state().await.expect("the member responds");
+        assert_eq!(state.reason_code, Some(ReasonCode::RecordsIncomplete));
         let health = stage.members[0].client().health().await.expect("it answers");
         assert!(health.reason.contains("list 2 members"), "{health:?}");
         let status = stage.members[0].status().await.expect_err("it does not run").to_string();

@@ -13,7 +13,7 @@ pub enum Error {
     Refused(String),
     #[error(transparent)]
     Disk(#[from] DiskError),
-    #[error("beginning anew: {0}")]
+    #[error("quorum-loss recovery failed: {0}")]
     Recovery(io::Error),
 }
 

@@ -24,7 +24,7 @@ pub struct FirstStart {
     pub advertise_peer: Vec<HostUrl>,
     /// Whoever manages the membership gives each name a disk of its own, for good.
     pub managed: bool,
-    /// Found only after leave was given to this very disk.
+    /// Create a cluster only after a bootstrap grant for this data directory.
     pub await_grant: bool,
     /// Say where the disk stands and take part in nothing, whatever the disk holds.
     pub hold: bool,
@@ -93,22 +93,23 @@ impl FirstStart {
     pub(super) fn is_of_another(&self, name: &str) -> Option<String> {
         (self.managed && name != self.name).then(|| {
             format!(
-                "this disk is that of {name}, and {} is started on it: its volume was cloned, or taken for another",
+                "the data directory belongs to {name}, not to {}; check whether the volume was cloned or \
+                 mounted for the wrong member",
                 self.name
             )
         })
     }
 
-    /// Why a cluster that could be founded on `disk` is not, without leave for it; `None` where none is needed.
+    /// Why a cluster that could be founded on `disk` is not, without a bootstrap grant; `None` where none is needed.
     /// `existing` never founds: the disk may be a wiped one, and its cluster lost.
     pub(super) fn why_grant_is_needed(&self, disk: Nonce) -> Option<String> {
-        let leave = format!("waits for leave to found a cluster on this disk, {disk}");
+        let waiting = format!("waiting for a bootstrap grant for data directory {disk}");
         match self.state {
             ClusterState::Existing => Some(format!(
-                "--initial-cluster-state=existing founds no cluster, and none of the members has one; start with new \
-                 if there was never any: {leave}"
+                "no member belongs to a cluster, and --initial-cluster-state=existing does not create one; \
+                 use --initial-cluster-state=new if the cluster never existed; {waiting}"
             )),
-            ClusterState::New => self.await_grant.then_some(leave),
+            ClusterState::New => self.await_grant.then_some(waiting),
         }
     }
 

@@ -143,10 +143,10 @@ pub(super) fn answer(mine: &Document, live: Option<&[Member]>, hello: &Hello) ->
     }
     match (&mine.stage, hello.purpose) {
         (Stage::Discovering { .. }, _) => {
-            (not_ready("it waits until the discovery service lists all members"), None)
+            (not_ready("waiting for the discovery service to list all members"), None)
         }
-        (Stage::Joining, _) => (not_ready("it waits to join a running cluster itself"), None),
-        (Stage::Founding { .. }, Purpose::Join) => (not_ready("its cluster is not formed yet"), None),
+        (Stage::Joining, _) => (not_ready("waiting to join a running cluster"), None),
+        (Stage::Founding { .. }, Purpose::Join) => (not_ready("its cluster is not bootstrapped yet"), None),
         (Stage::Founding { plan }, Purpose::Found) if hello.cluster != mine.cluster => {
             (Answer::OtherPlan { plan: plan.to_string() }, None)
         }
@@ -248,7 +248,7 @@ fn answer_from_cluster(
     if hello.cluster == mine.cluster && same_disk && belongs && !founders.is_empty() {
         return Answer::Formed { founders: founders.to_vec(), disks: mine.disks() };
     }
-    let Some(live) = live else { return not_ready("it belongs to a cluster and is starting") };
+    let Some(live) = live else { return not_ready("restarting as a member of a cluster") };
     let same_urls = |member: &&Member| {
         let mut urls = member.peer_urls.clone();
         urls.sort();
@@ -270,7 +270,7 @@ fn answer_joining(mine: &Document, live: Option<&[Member]>, hello: &Hello) -> (A
     if hello.epoch != mine.epoch {
         return (Answer::OtherEpoch { epoch: mine.epoch.clone() }, None);
     }
-    let Some(live) = live else { return (not_ready("it is starting"), None) };
+    let Some(live) = live else { return (not_ready("starting"), None) };
     let Some(member) = live.iter().find(|member| member.id == hello.from) else {
         return (Answer::NotListed { cluster: mine.cluster }, None);
     };
@@ -352,8 +352,8 @@ fn objection(
     everybody: &[MemberId],
 ) -> Option<(String, bool)> {
     let said = match heard {
-        None => return Some(("it was not asked yet".to_owned(), false)),
-        Some(Heard::Silence(why)) => return Some((format!("no answer: {why}"), false)),
+        None => return Some(("not contacted yet".to_owned(), false)),
+        Some(Heard::Silence(why)) => return Some((format!("no response: {why}"), false)),
         Some(Heard::Said(said)) => said,
     };
     Some(match said {
@@ -361,35 +361,36 @@ fn objection(
             Some(met) if met.nonce == *nonce && met.name == *name => {
                 return not_met(mine, peer, seen, everybody);
             }
-            Some(met) if met.nonce == *nonce => (
-                format!("it was met under another name, {}, and has yet to tell the new one", met.name),
-                false,
-            ),
-            _ => ("it lost its disk since it was met".to_owned(), false),
+            Some(met) if met.nonce == *nonce => {
+                (format!("previously named {}; waiting for a handshake with its new name", met.name), false)
+            }
+            _ => ("its data directory changed since the last handshake".to_owned(), false),
         },
         Answer::SeenBefore { formed: true } => {
-            let text = "it belongs to the cluster and knows this member with another disk: this disk was lost or \
-                        wiped. Remove this member from the cluster and add it again";
+            let text = "the cluster knows this member by another data directory, so its data was lost or \
+                        wiped. Remove this member and add it again";
             (text.to_owned(), true)
         }
         Answer::SeenBefore { formed: false } => {
-            let text = "it has met this member before, with another disk: this disk was lost or wiped, and so many \
-                        others are new that a cluster may have been formed and lost. Start all members anew with \
-                        empty folders and another --initial-cluster-token";
+            let text = "this member's data was lost or wiped. A majority of the data directories is new, \
+                        so a cluster may have been created and lost. Restart all members with empty \
+                        directories and a new --initial-cluster-token";
             (text.to_owned(), true)
         }
         Answer::NotListed { cluster } => {
-            (format!("it belongs to cluster {cluster}, which does not list this member"), true)
+            (format!("belongs to cluster {cluster}, which does not list this member"), true)
         }
         Answer::OtherEpoch { epoch } => {
-            let text = "it belongs to the cluster's life in epoch";
-            (format!("{text} {epoch}, this disk was to join the one in epoch {}", mine.epoch), true)
+            let text = "the cluster is in recovery epoch";
+            (format!("{text} {epoch}, but this member was joining epoch {}", mine.epoch), true)
         }
-        Answer::OtherPlan { plan } => (format!("it founds another cluster, with {plan}"), false),
-        Answer::OtherMember { member } => (format!("member {member} answers at its URL"), false),
+        Answer::OtherPlan { plan } => (format!("bootstrapping a different cluster, with {plan}"), false),
+        Answer::OtherMember { member } => {
+            (format!("a different member, {member}, responds at its URL"), false)
+        }
         Answer::NotReady { because } => (because.clone(), false),
         Answer::Welcome | Answer::Formed { .. } | Answer::Invited { .. } => {
-            ("it answered something else than was asked".to_owned(), false)
+            ("unexpected handshake response".to_owned(), false)
         }
     })
 }
@@ -404,10 +405,10 @@ fn not_met(mine: &Document, peer: MemberId, seen: &[Seen], everybody: &[MemberId
             None => continue,
         };
         let because = match seen.iter().find(|met| met.member == *other) {
-            Some(met) if met.nonce != nonce => format!("it has met {who} with another disk"),
-            Some(met) if met.name != *name => format!("it has met {who} under another name, {}", met.name),
+            Some(met) if met.nonce != nonce => format!("knows {who} by another data directory"),
+            Some(met) if met.name != *name => format!("knows {who} under another name, {}", met.name),
             Some(_) => continue,
-            None => format!("it has not met {who} yet"),
+            None => format!("has not reached {who} yet"),
         };
         return Some((because, false));
     }

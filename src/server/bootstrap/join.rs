@@ -105,7 +105,7 @@ async fn find_own_id(
         let text = "cannot fetch cluster info from peer urls: --initial-cluster lists no other member";
         return Err(StartError::invalid_config(text.to_owned()));
     }
-    let mut log = ProgressLog::new("joining waits for the cluster");
+    let mut log = ProgressLog::new("waiting to join the cluster");
     loop {
         match ask_anyone(local, initial).await {
             Ok(running) => {
@@ -122,7 +122,7 @@ async fn find_own_id(
                 return Ok((running, me));
             }
             Err(waiting) => {
-                let reason = "waits for the member list of the cluster that it joins";
+                let reason = "waiting for the cluster's member list";
                 log.report(local, ServerState::Starting, reason, waiting);
             }
         }
@@ -183,7 +183,7 @@ async fn ask_members(local: &LocalMember, url: &HostUrl) -> Result<Running, Stri
         (Some(cluster), Some(epoch), Some(members)) if !members.is_empty() => {
             Ok(Running { cluster, epoch, members })
         }
-        _ => Err(format!("{MEMBERS_PATH} answers no member list")),
+        _ => Err(format!("{MEMBERS_PATH} returned no member list")),
     }
 }
 
@@ -240,12 +240,12 @@ async fn match_members(
             me = Some(member.id);
         }
     }
-    me.ok_or_else(|| refused("this member is not in the list; add it to the cluster first"))
+    me.ok_or_else(|| refused("this member is not in the member list; add it to the cluster first"))
 }
 
 /// Tells the cluster's members that this disk is the one, until enough of them have noted it.
 async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers) -> Result<(), StartError> {
-    let mut log = ProgressLog::new("joining waits for the cluster's members");
+    let mut log = ProgressLog::new("waiting for the cluster to accept this member");
     loop {
         match ask_anyone(local, initial).await {
             Ok(running) => {
@@ -254,7 +254,7 @@ async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers
                 }
             }
             Err(waiting) => {
-                let reason = "waits for the member list of the cluster that it joins";
+                let reason = "waiting for the cluster's member list";
                 log.report(local, ServerState::Starting, reason, waiting);
             }
         }
@@ -293,11 +293,11 @@ async fn try_register(
         }
         Verdict::DuplicateName(why) => return Err(StartError::Refused(ReasonCode::DuplicateName, why)),
         Verdict::StayOut(missing) => {
-            let reason = "the cluster does not take this disk";
+            let reason = "the cluster rejected this data directory";
             log.report_rejected(local, reason, waiting(&missing, &running.members));
         }
         Verdict::Wait(missing) => {
-            let reason = "waits until a majority of the cluster's voters has noted it";
+            let reason = "waiting for a majority of the voters to accept this member";
             log.report(local, ServerState::Starting, reason, waiting(&missing, &running.members));
         }
     }

@@ -115,7 +115,8 @@ impl Founding {
             StartAction::Bootstrap | StartAction::Finish { .. } | StartAction::Join(_)
                 if matches!(self.first.recover, Recover::With(_)) =>
             {
-                let reason = "a recovery token is given, but no member has started on this disk";
+                let reason = "--kvorum-recover is set, but no member has started on this data directory; \
+                              check --data-dir or remove the flag";
                 self.refuse(ReasonCode::InvalidConfiguration, reason).await;
             }
             StartAction::Bootstrap => {
@@ -150,14 +151,14 @@ impl Founding {
         settled.ok_or_else(|| {
             StartError::Refused(
                 ReasonCode::DataCorrupt,
-                "the way into the cluster ended without an identity".to_owned(),
+                "bootstrap finished without a member identity".to_owned(),
             )
         })
     }
 
     async fn enter(&self, founded: BootstrapOutcome, initial: &InitialMembers) -> Result<(), StartError> {
         let BootstrapOutcome::Invited { cluster, epoch, me } = founded else { return Ok(()) };
-        tracing::info!(cluster_id = %cluster, local_member_id = %me, "a running cluster expects this member");
+        tracing::info!(cluster_id = %cluster, local_member_id = %me, "joining a running cluster that already lists this member");
         join::join_invited(&self.local, initial, cluster, epoch, me).await
     }
 
@@ -186,7 +187,7 @@ impl Founding {
         }
         self.refuse_newer_data().await;
         if let Err(error) = self.local.original().drop_copy_after(BACKUP_RETENTION) {
-            tracing::warn!(%error, "the copy from before a recovery could not be removed");
+            tracing::warn!(%error, "failed to remove the expired pre-recovery backup");
         }
     }
 
@@ -205,7 +206,7 @@ impl Founding {
         self.refuse_newer_data().await;
         let local = self.local.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || local.inspect_data()).await {
-            tracing::error!(%error, "the disk cannot be looked at");
+            tracing::error!(%error, "failed to inspect the data directory");
         }
     }
 
@@ -217,9 +218,9 @@ impl Founding {
     /// Keeps the member in state `hold`, or in `refused` if a later release wrote its data. Never returns.
     pub async fn stay_held(&self) {
         self.inspect_data().await;
-        let reason = "told to hold by --kvorum-hold; it ends by a start without it";
+        let reason = "inspect-only mode; restart without --kvorum-hold to serve requests";
         self.local.set_report(ServerState::Hold, reason, Vec::new());
-        tracing::warn!(state = ServerState::Hold.as_str(), reason, "the member holds");
+        tracing::warn!(state = ServerState::Hold.as_str(), reason, "member is in inspect-only mode");
         std::future::pending::<()>().await;
     }
 
@@ -237,7 +238,7 @@ impl Founding {
 
     async fn report_refusal(&self, code: ReasonCode, reason: &str) -> ! {
         self.local.set_failed(ServerState::Refused, code, reason, Vec::new());
-        tracing::error!(state = ServerState::Refused.as_str(), reason_code = %code, reason, "the member cannot come to a cluster");
+        tracing::error!(state = ServerState::Refused.as_str(), reason_code = %code, reason, "member cannot start");
         std::future::pending().await
     }
 
@@ -253,8 +254,8 @@ impl Founding {
             state = ServerState::Safe.as_str(),
             reason_code = %ReasonCode::DataCorrupt,
             reason,
-            "the disk cannot be trusted: while the others serve, remove this member and add it again with an empty disk; \
-             where they do not, kvorumctl recover tells what can be read of it"
+            "data directory is unusable. If the cluster has quorum, remove this member and add it again \
+             with an empty data directory. Otherwise run kvorumctl recover to see what can be salvaged"
         );
         std::future::pending().await
     }

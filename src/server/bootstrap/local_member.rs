@@ -101,7 +101,7 @@ impl LocalMember {
             is_held: false,
             is_forced: false,
             document: Mutex::new(document),
-            report: RwLock::new(MemberState::starting("the member starts")),
+            report: RwLock::new(MemberState::starting("the member is starting")),
             running: RwLock::default(),
             granted: AtomicBool::new(false),
             met: Notify::new(),
@@ -210,16 +210,16 @@ impl LocalMember {
             (report.state == ServerState::Safe).then(|| report.reason.clone())
         };
         if let Some(reason) = safe {
-            return Ok(Answer::NotReady { because: format!("it is in safe mode: {reason}") });
+            return Ok(Answer::NotReady { because: format!("in state safe: {reason}") });
         }
         if self.is_held {
-            return Ok(Answer::NotReady { because: "it is told to hold".to_owned() });
+            return Ok(Answer::NotReady { because: "in inspect-only mode (--kvorum-hold)".to_owned() });
         }
         let live = self.members();
         let (answer, met) = self.update(|document| {
             let (answer, noted) = match document {
                 Some(document) => handshake::answer(document, live.as_deref(), hello),
-                None => (Answer::NotReady { because: "it has not begun yet".to_owned() }, None),
+                None => (Answer::NotReady { because: "has not started bootstrapping".to_owned() }, None),
             };
             ((answer, noted.is_some()), noted)
         })?;
@@ -238,9 +238,11 @@ impl LocalMember {
         let founder = document.as_ref().filter(|document| {
             matches!(document.stage, Stage::Founding { .. } | Stage::Member { founders: Some(_) })
         });
-        let here = founder.ok_or("this member is not about to found a cluster")?.nonce.to_string();
+        let here = founder.ok_or("this member is not bootstrapping a cluster")?.nonce.to_string();
         if here != disk {
-            return Err(format!("leave is given to disk {disk}, but the disk here is {here}"));
+            return Err(format!(
+                "the bootstrap grant is for data directory {disk}, but this member's is {here}"
+            ));
         }
         self.granted.store(true, Ordering::Release);
         self.met.notify_one();
@@ -308,7 +310,7 @@ impl LocalMember {
     /// What keeps a member from starting on this disk, whatever stands in its log.
     pub(super) fn unfit(&self) -> Option<String> {
         let has_started = self.document().is_some_and(|document| document.has_started());
-        let unstarted = (!has_started).then(|| "no member has started on this disk".to_owned());
+        let unstarted = (!has_started).then(|| "no member has started on this data directory".to_owned());
         self.mismatch().or(unstarted)
     }
 
@@ -427,7 +429,7 @@ impl LocalMember {
     }
 
     async fn ask_state(&self, member: &Member) -> (MemberId, Result<MemberState, String>) {
-        let mut said = Err("it has no peer URL".to_owned());
+        let mut said = Err("no peer URL".to_owned());
         for url in member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()) {
             said = self.http.json(&url, OWN_STATE_PATH, None::<&()>, STATE_WITHIN).await;
             if said.is_ok() {

@@ -48,7 +48,7 @@ pub(super) async fn bootstrap(
 ) -> Result<BootstrapOutcome, StartError> {
     let (plan, me) = (initial.plan(), initial.me());
     resume_or_restart(local, first, initial, &plan, me)?;
-    let mut log = ProgressLog::new("founding waits for other members");
+    let mut log = ProgressLog::new("cluster bootstrap is waiting");
     let mut pause = PAUSE_MIN;
     loop {
         let before = local.document();
@@ -56,7 +56,7 @@ pub(super) async fn bootstrap(
         let Some(mine) = local.document() else {
             return Err(StartError::Refused(
                 ReasonCode::DataCorrupt,
-                "the member's own document is gone".to_owned(),
+                "the member's identity disappeared during bootstrap".to_owned(),
             ));
         };
         let missing_grant = first.why_grant_is_needed(mine.nonce).filter(|_| !local.is_granted());
@@ -82,12 +82,12 @@ pub(super) async fn bootstrap(
                 return Err(StartError::Refused(ReasonCode::DuplicateName, why));
             }
             (Verdict::StayOut(missing), _) => {
-                let reason = "an empty disk founds no second cluster";
+                let reason = "refusing to create a second cluster from an empty data directory";
                 log.report_rejected(local, reason, waiting(&missing, &plan, &initial.cluster));
                 pause = PAUSE_MAX;
             }
             (Verdict::Wait(missing), _) => {
-                let reason = "waits until every member of the plan has been met";
+                let reason = "waiting for all initial members to respond";
                 log.report(local, ServerState::Starting, reason, waiting(&missing, &plan, &initial.cluster));
             }
         }
@@ -118,7 +118,8 @@ fn resume_or_restart(
                 return Ok(());
             }
             return Err(StartError::invalid_config(format!(
-                "the data folder belongs to member {folder}, but {name:?} is member {me} by its peer URLs"
+                "the data directory belongs to member {folder}, but the peer URLs of {name:?} identify \
+                 member {me}; check --name and --data-dir"
             )));
         }
         Some(Document { me: before, nonce, stage: Stage::Discovering { .. }, .. }) if before == me => nonce,
@@ -186,7 +187,7 @@ async fn round(
 
 /// Asks a peer at each of its URLs until one answers.
 pub(super) async fn say_hello(local: &LocalMember, peer: &Planned, hello: &Hello) -> Heard {
-    let mut silence = "it has no peer URL".to_owned();
+    let mut silence = "no peer URL".to_owned();
     for url in &peer.peer_urls {
         match local.http.json(url, HELLO_PATH, Some(hello), ANSWER_WITHIN).await {
             Ok(answer) => return Heard::Said(answer),
@@ -207,7 +208,7 @@ pub(super) async fn check_own_urls(
     loop {
         let resolution = match local.http.same_places(listed, &first.advertise_peer).await {
             Ok(true) => return Ok(()),
-            Ok(false) => "they are different places".to_owned(),
+            Ok(false) => "they resolve to different addresses".to_owned(),
             Err(unresolved) if Instant::now() < until => {
                 local.set_report(ServerState::Starting, &unresolved, Vec::new());
                 sleep(PAUSE_MAX).await;

@@ -82,10 +82,13 @@ impl PeerHttp {
         };
         let response = self.ask(url, method, path, body, within).await?;
         if response.status != 200 {
-            return Err(format!("{path} answers HTTP {}; is a member of Kvorum there?", response.status));
+            return Err(format!(
+                "{path} returned HTTP {}; check that the URL is a Kvorum peer URL",
+                response.status
+            ));
         }
         serde_json::from_slice(&response.body)
-            .map_err(|error| format!("{path} answers no known JSON: {error}"))
+            .map_err(|error| format!("{path} returned invalid JSON: {error}"))
     }
 
     /// A connection to the URL's host and port; what is spoken on it is the caller's matter.
@@ -121,7 +124,7 @@ impl PeerHttp {
             let addresses = self
                 .addresses(url)
                 .await
-                .map_err(|error| format!("{} is not resolved: {error}", url.host()))?;
+                .map_err(|error| format!("cannot resolve {}: {error}", url.host()))?;
             let mut place: Vec<SocketAddr> =
                 addresses.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect();
             place.sort();
@@ -161,6 +164,6 @@ pub(super) async fn in_time(
     match tokio::time::timeout(within, exchange).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("nothing within {within:?}")),
+        Err(_) => Err(format!("timed out after {within:?}")),
     }
 }

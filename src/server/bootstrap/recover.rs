@@ -55,34 +55,37 @@ pub(super) fn prepare(document: &Document, position: &Position, token: &Token) -
     let refuse = |why: String| Err(format!("recovery token {token}: {why}"));
     let me = document.me;
     if token.member != me {
-        return refuse(format!("it is for member {}, this disk belongs to member {me}", token.member));
+        return refuse(format!(
+            "issued for member {}, but the data directory belongs to member {me}",
+            token.member
+        ));
     }
     if token.disk != document.nonce.0 {
         let disk = token.disk;
-        return refuse(format!("it is for disk {disk:x}, this one is {}", document.nonce));
+        return refuse(format!("issued for data directory {disk:x}, but this one is {}", document.nonce));
     }
     // More than one later where nothing is left of the lives in between.
     if token.epoch.counter() <= document.epoch.counter() {
         let (epoch, next) = (&document.epoch, document.epoch.counter() + 1);
         return refuse(format!(
-            "this disk is in epoch {epoch}, a token for it begins epoch {next}-PLAN or a later one"
+            "the member is in epoch {epoch}, so the token must be for epoch {next}-PLAN or later"
         ));
     }
     let damage = match position.is_whole() {
         true => String::new(),
-        false => format!("; the disk is damaged: {}", position.checksum),
+        false => format!("; the data is corrupt: {}", position.checksum),
     };
     if !position.can_be_source() {
-        return refuse(format!("nothing can begin from this disk{damage}"));
+        return refuse(format!("cannot recover from this data directory{damage}"));
     }
     if token.last != position.last() {
         let (planned, found) = (token.last, position.last());
         return refuse(format!(
-            "the log ended with entry {planned} when it was planned, now with {found}{damage}"
+            "issued for a log that ends at entry {planned}, but the log ends at {found}{damage}"
         ));
     }
     if !position.config.lists(&me.to_string()) {
-        return refuse("the last membership in the log does not hold this member: it was removed".to_owned());
+        return refuse("this member was removed from the cluster; recover from another member".to_owned());
     }
     Ok(Pending { token: token.clone(), term: position.term.max(position.last_term) + 1 })
 }
@@ -124,7 +127,7 @@ pub(super) fn carry_out(local: &LocalMember, recover: &Recover, copies: Copies) 
                 replace(local, Document { recovery: None, ..document })?;
                 let token = &pending.token;
                 tracing::warn!(epoch = %token.epoch, last = %token.last, bump = token.bump,
-                    "the cluster begins anew on this disk alone: all its members but this one are removed");
+                    "forced a new cluster from this member's data; all other members are removed");
             }
             Order::With(token) => {
                 let position = local.inspect_data();
@@ -144,8 +147,8 @@ pub(super) fn carry_out(local: &LocalMember, recover: &Recover, copies: Copies) 
                     return Err(StartError::Refused(
                         ReasonCode::DataCorrupt,
                         format!(
-                            "--force-new-cluster: the disk is damaged: {}; `kvorumctl recover` tells what can be read of it, \
-                         and begins anew from that",
+                            "--force-new-cluster: the data is corrupt: {}; run `kvorumctl recover` to \
+                             salvage the readable part",
                             position.checksum
                         ),
                     ));
@@ -170,10 +173,10 @@ fn copy(local: &LocalMember, pending: &Pending, copies: Copies) {
     };
     match local.original().copy_if_there_is_room(plan.as_str()) {
         Ok(Some(place)) => {
-            tracing::info!(copy = %place.display(), "the data were copied before they are changed")
+            tracing::info!(copy = %place.display(), "backed up the data directory before recovery")
         }
-        Ok(None) => tracing::warn!("there is no room for a copy of the data before they are changed"),
-        Err(error) => tracing::warn!(%error, "the data could not be copied before they are changed"),
+        Ok(None) => tracing::warn!("skipped the pre-recovery backup because there is not enough free space"),
+        Err(error) => tracing::warn!(%error, "failed to back up the data directory; continuing the recovery"),
     }
 }
 
@@ -228,10 +231,10 @@ mod tests {
     #[test]
     fn any_difference_refuses_and_says_which() {
         for (text, says) in [
-            ("1-7f3c/c/b/3.9/0", "it is for member c, this disk belongs to member a"),
-            ("1-7f3c/a/c/3.9/0", "it is for disk c, this one is b"),
-            ("1-7f3c/a/b/3.8/0", "ended with entry 3.8 when it was planned, now with 3.9"),
-            ("1-7f3c/a/b/2.9/0", "ended with entry 2.9"),
+            ("1-7f3c/c/b/3.9/0", "issued for member c, but the data directory belongs to member a"),
+            ("1-7f3c/a/c/3.9/0", "issued for data directory c, but this one is b"),
+            ("1-7f3c/a/b/3.8/0", "ends at entry 3.8, but the log ends at 3.9"),
+            ("1-7f3c/a/b/2.9/0", "ends at entry 2.9"),
         ] {
             let refused = prepare(&document(), &position(), &token(text)).unwrap_err();
             assert!(refused.contains(says), "{text}: {refused}");
@@ -241,7 +244,7 @@ mod tests {
         let older = Document { epoch: Epoch::default().next("a".parse().unwrap()), ..document() };
         let refused = prepare(&older, &position(), &token("1-b/a/b/3.9/0")).unwrap_err();
         assert!(
-            refused.contains("this disk is in epoch 1-a, a token for it begins epoch 2-PLAN"),
+            refused.contains("the member is in epoch 1-a, so the token must be for epoch 2-PLAN"),
             "{refused}"
         );
     }
@@ -250,15 +253,14 @@ mod tests {
     fn a_damaged_disk_takes_a_token_for_what_can_be_read_of_it() {
         let damaged = Position { checksum: "log segment 1: corrupt".to_owned(), ..position() };
         let refused = prepare(&document(), &damaged, &token(TOKEN)).unwrap_err();
-        assert!(
-            refused
-                .ends_with("nothing can begin from this disk; the disk is damaged: log segment 1: corrupt")
-        );
+        assert!(refused.ends_with(
+            "cannot recover from this data directory; the data is corrupt: log segment 1: corrupt"
+        ));
         let salvageable = Position { salvageable: true, ..damaged };
         assert!(prepare(&document(), &salvageable, &token(TOKEN)).is_ok());
         let shorter = Position { last_index: 5, ..salvageable };
         let refused = prepare(&document(), &shorter, &token(TOKEN)).unwrap_err();
-        assert!(refused.contains("now with 3.5; the disk is damaged: log segment 1"), "{refused}");
+        assert!(refused.contains("the log ends at 3.5; the data is corrupt: log segment 1"), "{refused}");
     }
 
     #[test]

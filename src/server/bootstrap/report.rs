@@ -70,11 +70,11 @@ pub(super) fn running(
 /// Why a peer does not take part; None: it does.
 fn absent(member: &Member, said: &Result<MemberState, String>) -> Option<Waiting> {
     let because = match said {
-        Err(error) => format!("no answer: {error}"),
+        Err(error) => format!("no response: {error}"),
         Ok(report) => match report.state {
             ServerState::Voter | ServerState::Learner => return None,
-            state if report.reason.is_empty() => format!("it is in state {}", state.as_str()),
-            state => format!("it is in state {}: {}", state.as_str(), report.reason),
+            state if report.reason.is_empty() => format!("in state {}", state.as_str()),
+            state => format!("in state {}: {}", state.as_str(), report.reason),
         },
     };
     Some(Waiting::new(member.id, &member.name, member.peer_urls.clone(), because))
@@ -103,8 +103,8 @@ mod tests {
         assert_eq!(report.state, ServerState::Voter);
         assert_eq!(
             report.summary(),
-            "no leader: 2 of 3 voters are needed: b at http://h2:2380: it is in state safe: the disk was lost; \
-             c at http://h3:2380: no answer: connection refused"
+            "no leader: 2 of 3 voters are needed: b at http://h2:2380: in state safe: the disk was lost; \
+             c at http://h3:2380: no response: connection refused"
         );
     }
 

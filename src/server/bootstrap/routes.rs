@@ -41,7 +41,7 @@ async fn hello(State(local): State<Arc<LocalMember>>, Json(hello): Json<Hello>) 
     match answered {
         Ok(Ok(answer)) => Json(answer).into_response(),
         Ok(Err(error)) => {
-            tracing::error!(%error, "cannot note a peer");
+            tracing::error!(%error, "failed to record a peer's handshake");
             plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
         }
         Err(error) => plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),

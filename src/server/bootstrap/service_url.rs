@@ -16,24 +16,23 @@ impl ServiceUrl {
     /// Reads `--discovery`.
     ///
     /// # Errors
-    /// Names the URL and what would be right.
+    /// Names the URL and the expected form.
     pub fn parse(text: &str) -> Result<ServiceUrl, String> {
-        let wrong =
-            |why: &str| format!("--discovery={text}: {why}; http://HOST:PORT/PATH/TOKEN would be right");
+        let wrong = |why: &str| format!("--discovery={text}: {why}; use http://HOST:PORT/PATH/TOKEN");
         let url = url::Url::parse(text).map_err(|error| wrong(&error.to_string()))?;
         let scheme = url.scheme();
         if !matches!(scheme, "http" | "https") {
-            return Err(wrong(&format!("it has the scheme {scheme:?}")));
+            return Err(wrong(&format!("unsupported scheme {scheme:?}")));
         }
         let path = url.path().trim_end_matches('/');
         if path.is_empty() {
-            return Err(wrong("it names no token"));
+            return Err(wrong("the URL has no token"));
         }
         if url.query().is_some() || url.fragment().is_some() {
-            return Err(wrong("it has a query or a fragment"));
+            return Err(wrong("the URL must not have a query or a fragment"));
         }
         let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else {
-            return Err(wrong("it names no host"));
+            return Err(wrong("the URL has no host"));
         };
         Ok(ServiceUrl {
             at: HostUrl::parse(&format!("{scheme}://{host}:{port}"))?,
@@ -67,16 +66,16 @@ impl fmt::Display for ServiceUrl {
 /// Reads `--discovery-proxy`, with or without its scheme, as etcd does.
 ///
 /// # Errors
-/// Names the URL and what would be right.
+/// Names the URL and the expected form.
 pub fn parse_proxy(text: &str) -> Result<HostUrl, String> {
     let with_scheme = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-    let wrong = |why: &str| format!("--discovery-proxy={text}: {why}; http://HOST:PORT would be right");
+    let wrong = |why: &str| format!("--discovery-proxy={text}: {why}; use http://HOST:PORT");
     let url = url::Url::parse(&with_scheme).map_err(|error| wrong(&error.to_string()))?;
     match (url.scheme(), url.host_str(), url.port_or_known_default()) {
         (scheme @ ("http" | "https"), Some(host), Some(port)) => {
             HostUrl::parse(&format!("{scheme}://{host}:{port}"))
         }
-        (scheme, ..) => Err(wrong(&format!("it has the scheme {scheme:?}"))),
+        (scheme, ..) => Err(wrong(&format!("unsupported scheme {scheme:?}"))),
     }
 }
 
@@ -96,10 +95,10 @@ mod tests {
             assert_eq!((url.at().as_str(), url.path(), url.as_str()), (at, path, text));
         }
         for (text, part) in [
-            ("http://h:1", "names no token"),
-            ("http://h:1/", "names no token"),
+            ("http://h:1", "has no token"),
+            ("http://h:1/", "has no token"),
             ("ftp://h/1", "scheme"),
-            ("abc", "http://HOST:PORT/PATH/TOKEN would be right"),
+            ("abc", "use http://HOST:PORT/PATH/TOKEN"),
             ("http://h/t?size=3", "query"),
         ] {
             let error = ServiceUrl::parse(text).expect_err(text);

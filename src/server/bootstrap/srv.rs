@@ -51,7 +51,7 @@ pub(super) async fn look_up(
     source: &SrvSource,
 ) -> Result<InitialMembers, StartError> {
     let since = Instant::now();
-    let mut waits = ProgressLog::new("discovery waits for SRV records");
+    let mut waits = ProgressLog::new("waiting for SRV records");
     let mut before = None;
     loop {
         let look = match ask(local, first, source).await {
@@ -73,7 +73,7 @@ pub(super) async fn look_up(
         if since.elapsed() + PAUSE > first.patience {
             return Err(StartError::Refused(
                 ReasonCode::RecordsIncomplete,
-                format!("{why}, and that did not change within {:?}", first.patience),
+                format!("{why}; gave up after {:?}", first.patience),
             ));
         }
         waits.report(local, ServerState::Starting, &why, Vec::new());
@@ -102,15 +102,15 @@ pub(super) async fn changed(
             if is_whole && is_other {
                 let (discovery_srv, cluster) = (&source.domain, &found.cluster);
                 if !local.has_met_all(&initial.plan()) {
-                    tracing::warn!(discovery_srv, %cluster, "DNS lists the members otherwise now");
+                    tracing::warn!(discovery_srv, %cluster, "SRV records changed; restarting bootstrap");
                     return found;
                 }
                 if told.as_ref() != Some(&seen) {
                     tracing::warn!(
                         discovery_srv,
                         %cluster,
-                        "DNS lists the members otherwise now, but those of before have all been met and may form the \
-                         cluster: if they do not, start this member again, and it follows the records"
+                        "ignoring changed SRV records because the previous members may already have \
+                         created the cluster; if they do not, restart this member to use the new records"
                     );
                     told = Some(seen.clone());
                 }
@@ -214,7 +214,8 @@ fn evaluate(
         }
         [one, another, ..] => {
             return SrvVerdict::Wait(format!(
-                "SRV records of {domain} list {one} and {another}, which are both this member; one would be right"
+                "SRV records of {domain} list {one} and {another}, which are both this member; remove one \
+                 of them"
             ));
         }
         _ => {}
@@ -226,7 +227,7 @@ fn evaluate(
     let wanted = first.size.unwrap_or(targets.len().max(1));
     if targets.len() != wanted {
         return SrvVerdict::Wait(format!(
-            "SRV records of {domain} list {} members ({listed}), {wanted} would be right",
+            "SRV records of {domain} list {} members ({listed}), expected {wanted}",
             targets.len()
         ));
     }
@@ -237,7 +238,9 @@ fn evaluate(
         ));
     };
     if before != Some(seen) {
-        return SrvVerdict::Wait(format!("SRV records of {domain} are looked up once more ({listed})"));
+        return SrvVerdict::Wait(format!(
+            "confirming the SRV records of {domain} with a second lookup ({listed})"
+        ));
     }
     let name = |url: &HostUrl| match url == **own {
         true => first.name.clone(),
@@ -247,9 +250,10 @@ fn evaluate(
     let cluster = InitialCluster::from_members(targets.iter().map(|url| (name(url), vec![(*url).clone()])));
     match cluster.len() == targets.len() {
         true => SrvVerdict::Complete(cluster),
-        false => {
-            SrvVerdict::Wrong(format!("--name={} is the place of another member of {domain}", first.name))
-        }
+        false => SrvVerdict::Wrong(format!(
+            "--name={} is the address of another member of {domain}; choose a different name",
+            first.name
+        )),
     }
 }
 
@@ -305,23 +309,28 @@ mod tests {
     fn so_many_targets_seen_twice_are_the_members() {
         let now = seen(&THREE, &THREE[..1]);
         for size in [Some(3), None] {
-            waits(size, None, &now, "once more");
+            waits(size, None, &now, "second lookup");
             let look = evaluate(&first(size), &source(), Some(&now), &now);
             let SrvVerdict::Complete(cluster) = look else { panic!("{look:?}") };
             assert_eq!(cluster.urls_of("a").map(|urls| urls[0].as_str()), Some(THREE[0]));
             assert_eq!(cluster.len(), 3);
         }
-        waits(Some(3), Some(&seen(&THREE[..2], &THREE[..1])), &now, "once more");
+        waits(Some(3), Some(&seen(&THREE[..2], &THREE[..1])), &now, "second lookup");
     }
 
     #[test]
     fn partial_and_foreign_records_are_waited_out() {
         let two = seen(&THREE[..2], &THREE[..1]);
-        waits(Some(3), Some(&two), &two, "list 2 members (a.example.com:2380,b.example.com:2380), 3 would");
+        waits(
+            Some(3),
+            Some(&two),
+            &two,
+            "list 2 members (a.example.com:2380,b.example.com:2380), expected 3",
+        );
         let four = seen(&[THREE[0], THREE[1], THREE[2], "http://old.example.com:2380"], &THREE[..1]);
         waits(Some(3), Some(&four), &four, "list 4 members");
         let none = seen(&[], &[]);
-        waits(None, Some(&none), &none, "list 0 members (), 1 would");
+        waits(None, Some(&none), &none, "list 0 members (), expected 1");
         // An address that another member had before, for all we know.
         let twice = seen(&THREE, &THREE[..2]);
         waits(Some(3), Some(&twice), &twice, "which are both this member");
@@ -338,7 +347,7 @@ mod tests {
         );
         is_wrong(
             &seen(&[THREE[0], "https://b.example.com:2380", THREE[2]], &THREE[..1]),
-            "TLS comes in a later",
+            "TLS is not supported yet",
         );
         // Under both services a place is one member.
         let both = seen(&[THREE[0], THREE[1], THREE[2], tls], &[THREE[0], tls]);

@@ -28,8 +28,8 @@ pub(super) fn choose_action(
 ) -> StartAction {
     match (document, owner) {
         (None, Some(owner)) => StartAction::Quarantine(format!(
-            "the log belongs to member {}, but the data folder does not say who this member is: the data folder \
-             was lost. Remove the member from the cluster and add it again with empty folders",
+            "the WAL belongs to member {}, but identity.json is missing, so the data directory was lost. \
+             Remove the member and add it again with empty directories",
             owner.member
         )),
         (Some(document), owner) => match document.identity() {
@@ -39,13 +39,14 @@ pub(super) fn choose_action(
                     None => StartAction::Start(identity),
                 },
                 Some(owner) => StartAction::Quarantine(format!(
-                    "the data folder belongs to member {} and the log to member {}",
+                    "the data directory belongs to member {}, but the WAL belongs to member {}; check \
+                     --data-dir and --wal-dir",
                     document.me, owner.member
                 )),
                 None => StartAction::Quarantine(format!(
-                    "member {} has started before, but its log is gone, and with it its votes. If the log lies \
-                     elsewhere, give --wal-dir; else remove the member from the cluster and add it again with \
-                     empty folders",
+                    "member {} has started before, but its WAL is missing. If the WAL is in another \
+                     directory, set --wal-dir. Otherwise remove the member and add it again with empty \
+                     directories",
                     document.me
                 )),
             },
@@ -107,7 +108,7 @@ mod tests {
 
     #[test]
     fn data_that_were_found_to_differ_are_never_served_again() {
-        let reason = "its data differ".to_owned();
+        let reason = "this member's data differs".to_owned();
         let member = Document { withdrawn: Some(reason.clone()), ..founding("t").settled(None) };
         for state in [ClusterState::New, ClusterState::Existing] {
             assert_eq!(
@@ -146,9 +147,9 @@ mod tests {
         let member = founding("t").settled(None);
         let other = Owner { member: MemberId(9), nonce: Nonce(9) };
         for (document, owner, part) in [
-            (None, Some(&other), "the data folder was lost"),
-            (Some(&member), None, "its log is gone"),
-            (Some(&member), Some(&other), "and the log to member 9"),
+            (None, Some(&other), "the data directory was lost"),
+            (Some(&member), None, "its WAL is missing"),
+            (Some(&member), Some(&other), "but the WAL belongs to member 9"),
         ] {
             match choose_action(document, owner, ClusterState::New) {
                 StartAction::Quarantine(reason) => assert!(reason.contains(part), "{reason}"),

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use axum::Router;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::{LogId, Token};
-use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_core::types::{LogIndex, MemberId, Release, Term};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -94,7 +95,7 @@ fn machines(count: usize) -> Vec<Machine> {
             await_grant: false,
             hold: false,
             recover: Recover::No,
-            max_feature_level: kvorum_core::feature::FeatureLevel::LATEST,
+            max_feature_level: FeatureLevel::LATEST,
         },
         folder: tempfile::tempdir().expect("a folder"),
         listener,
@@ -156,7 +157,8 @@ async fn three_form_two_are_wiped_and_nothing_is_founded_anew() {
     third.run(founders);
     for program in &wiped {
         let report = until(program, |report| report.state == ServerState::Safe).await;
-        assert!(report.summary().contains("this disk was lost or wiped"), "{report:?}");
+        assert!(report.summary().contains("data was lost or wiped"), "{report:?}");
+        assert_eq!(report.reason_code, Some(ReasonCode::DataLost));
     }
     let report =
         until(&third, |report| report.waiting_for.iter().all(|peer| peer.because.contains("safe"))).await;
@@ -199,7 +201,8 @@ async fn an_added_member_finds_its_place_by_its_urls() {
     let founding = again.founding.clone();
     let wait = tokio::spawn(async move { founding.identity().await });
     let report = until(&again, |report| report.state == ServerState::Safe).await;
-    assert!(report.summary().contains("knows this member with another disk"), "{report:?}");
+    assert!(report.summary().contains("knows this member by another data directory"), "{report:?}");
+    assert_eq!(report.reason_code, Some(ReasonCode::DataLost));
     assert!(!wait.is_finished());
 }
 
@@ -253,7 +256,7 @@ async fn leave_that_comes_after_the_member_has_followed_another_founder_is_taken
     }
     grant(&programs[1]);
     let other_disk = programs[1].founding.local.grant("cafe").expect_err("it is not this disk");
-    assert!(other_disk.contains("the disk here is"), "{other_disk}");
+    assert!(other_disk.contains("but this member's is"), "{other_disk}");
 }
 
 /// The others have formed a moment before it, and whoever starts it again says by the flags that there is a cluster.
@@ -322,7 +325,7 @@ async fn existing_founds_no_cluster_without_leave() {
     let founding = again.founding.clone();
     let wait = tokio::spawn(async move { founding.identity().await });
     let report = until(&again, |report| report.state == ServerState::Hold).await;
-    assert!(report.reason.contains("start with new if there was never any"), "{report:?}");
+    assert!(report.reason.contains("=new if the cluster never existed"), "{report:?}");
     assert!(!wait.is_finished());
 }
 
@@ -361,7 +364,7 @@ async fn a_disk_that_fails_while_it_begins_anew_ends_the_member_and_a_damaged_on
     let program = machine.start().await;
     let failed = tokio::time::timeout(LONG, program.founding.identity()).await.expect("it does not stay");
     let error = failed.expect_err("there is no log").to_string();
-    assert!(error.starts_with("beginning anew: log in "), "{error}");
+    assert!(error.starts_with("quorum-loss recovery failed: log in "), "{error}");
     program.port.abort();
     drop(program);
 
@@ -373,6 +376,7 @@ async fn a_disk_that_fails_while_it_begins_anew_ends_the_member_and_a_damaged_on
     let stays = tokio::spawn(async move { founding.identity().await });
     let report = until(&program, |report| report.state == ServerState::Safe).await;
     assert!(report.reason.contains("corrupt at offset"), "{report:?}");
+    assert_eq!(report.reason_code, Some(ReasonCode::DataCorrupt));
     assert!(!stays.is_finished());
 }
 
@@ -398,7 +402,7 @@ async fn a_held_disk_whose_log_is_gone_is_told_as_damaged() {
     let founding = program.founding.clone();
     let stays = tokio::spawn(async move { founding.stay_held().await });
     let report = until(&program, |report| report.state == ServerState::Hold).await;
-    assert!(report.position.checksum.contains("its log is gone"), "{report:?}");
+    assert!(report.position.checksum.contains("its WAL is missing"), "{report:?}");
     assert!(!report.position.can_be_source() && !stays.is_finished());
 }
 
@@ -422,7 +426,8 @@ async fn of_a_disk_that_needs_a_later_release_nothing_else_is_read_and_nothing_i
             }
         });
         let report = until(&program, |report| report.state == ServerState::Refused).await;
-        assert!(report.reason.starts_with("this disk needs kvorum 99.1 or later"), "{report:?}");
+        assert!(report.reason.starts_with("the data directory needs kvorum 99.1 or later"), "{report:?}");
+        assert_eq!(report.reason_code, Some(ReasonCode::DataTooNew));
         assert!(!stays.is_finished());
         stays.abort();
         program.port.abort();
@@ -432,4 +437,93 @@ async fn of_a_disk_that_needs_a_later_release_nothing_else_is_read_and_nothing_i
         opened => panic!("it is opened, or fails otherwise: {:?}", opened.err()),
     }
     assert_eq!(std::fs::read_to_string(&path).expect("it is there"), later);
+}
+
+#[tokio::test]
+async fn the_stored_level_is_durable_and_never_goes_down() {
+    let mut machine = formed_alone().await;
+    let program = machine.start().await;
+    let levels = program.founding.feature_levels();
+    assert_eq!((levels.stored, levels.allowed), (FeatureLevel::BASE, FeatureLevel::LATEST));
+    let stale = program.founding.local.document();
+    (levels.store)(FeatureLevel(1)).unwrap();
+    (levels.store)(FeatureLevel::BASE).unwrap();
+    program.founding.local.update(|_| ((), stale)).unwrap();
+    assert!((levels.store)(FeatureLevel(FeatureLevel::LATEST.0 + 1)).is_err());
+    program.port.abort();
+    drop(program);
+
+    machine.first.max_feature_level = FeatureLevel::BASE;
+    let program = machine.start().await;
+    assert_eq!(program.founding.local.document().unwrap().readable_since.to_string(), "0.2");
+    let expected = MemberLevels {
+        stored: FeatureLevel(1),
+        allowed: FeatureLevel::BASE,
+        supported: FeatureLevel::LATEST,
+    };
+    let starting = program.founding.report();
+    assert_eq!((starting.member_levels, starting.feature_level), (expected, None));
+    let standing = Box::new(|| Standing { feature_level: FeatureLevel(1), ..Standing::default() });
+    program.founding.running(Running { standing, members: Box::new(Vec::new) });
+    let running = program.founding.local.full_report().await;
+    assert_eq!((running.member_levels, running.feature_level), (expected, Some(FeatureLevel(1))));
+}
+
+/// Returns the path and contents of every file under `directory`.
+fn files_in(directory: &std::path::Path) -> Vec<(std::path::PathBuf, Vec<u8>)> {
+    let mut files = Vec::new();
+    for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        match path.is_dir() {
+            true => files.extend(files_in(&path)),
+            false => files.push((path.clone(), std::fs::read(path).unwrap())),
+        }
+    }
+    files.sort();
+    files
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_newer_wal_is_refused_and_left_unchanged() {
+    // A segment header of format version 2: magic, sequence 1, salt 0 and a valid CRC-32C.
+    let mut header = [0; 64];
+    header[..9].copy_from_slice(b"KVWAL\0\0\x02\x01");
+    header[24..28].copy_from_slice(&0x7bcf_05fc_u32.to_le_bytes());
+    let next_release = Release { minor: Release::own().minor + 1, ..Release::own() };
+
+    for case in ["hold", "failed start", "refused", "force", "token", "unfinished recovery", "backup"] {
+        let mut machine =
+            if case == "unfinished recovery" { begun_anew().await } else { formed_alone().await };
+        let directory = machine.folder.path();
+        match case {
+            "force" => machine.first.recover = Recover::Forced,
+            "token" => machine.first.recover = Recover::With("1-7f3c/a/b/3.9/0".parse().unwrap()),
+            "backup" => std::fs::create_dir(directory.join("before-7f3c")).unwrap(),
+            _ => {}
+        }
+        std::fs::write(directory.join("member/wal/0000000000000001.log"), header).unwrap();
+        let before = files_in(directory);
+        let offline = Offline::open(directory, None).err();
+        assert!(matches!(offline, Some(OfflineError::Read(Error::Refused(_)))), "{case}: {offline:?}");
+
+        let program = machine.start().await;
+        let founding = program.founding.clone();
+        let task = tokio::spawn(async move {
+            match case {
+                "hold" => founding.stay_held().await,
+                "failed start" => founding.stay_out("cannot open the WAL").await,
+                "refused" => founding.stay_refused("wrong flags").await,
+                _ => drop(founding.identity().await),
+            }
+        });
+        let report = until(&program, |report| report.state != ServerState::Starting).await;
+        assert_eq!(
+            (report.state, report.reason_code),
+            (ServerState::Refused, Some(ReasonCode::DataTooNew)),
+            "{case}"
+        );
+        assert_eq!(report.needs_release, next_release.to_string(), "{case}");
+        assert_eq!(report.position, MemberState::default().position, "{case}");
+        assert!(!task.is_finished(), "{case}");
+        assert_eq!(files_in(directory), before, "{case}");
+    }
 }

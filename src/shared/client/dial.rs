@@ -60,7 +60,7 @@ async fn in_time<T>(
     attempt: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     tokio::time::timeout(timeout, attempt).await.unwrap_or_else(|_| {
-        let text = format!("dial {place}: no connection within {timeout:?}");
+        let text = format!("dial {place}: timed out after {timeout:?}");
         Err(io::Error::new(io::ErrorKind::TimedOut, text))
     })
 }

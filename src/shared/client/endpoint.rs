@@ -143,11 +143,11 @@ pub(super) fn parse_address(text: &str, tls_by_default: bool) -> Result<Address,
         Some(("http", rest)) => (false, rest),
         Some(("https", rest)) => (true, rest),
         Some((scheme, _)) => {
-            return Err(format!("scheme {scheme:?} is not known; http, https or unix would be right"));
+            return Err(format!("unsupported scheme {scheme:?}; use http, https or unix"));
         }
     };
     let authority = rest.split('/').next().unwrap_or_default();
-    let (host, port) = authority.rsplit_once(':').ok_or("has no port; HOST:PORT would be right")?;
+    let (host, port) = authority.rsplit_once(':').ok_or("has no port; use HOST:PORT")?;
     let port = port.parse().map_err(|_| format!("port {port:?} is not a number from 0 to 65535"))?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     // etcd listens on all addresses when the host is left out; a caller then means this machine.

@@ -31,7 +31,7 @@ pub enum Error {
 
     /// The call's time ran out: a write may or may not take effect. `last` tells what happened last, before the
     /// attempt that was under way.
-    #[error("no answer within {after:?}{}", last.as_deref().map(|last| format!(" (last: {last})")).unwrap_or_default())]
+    #[error("no response within {after:?}{}", last.as_deref().map(|last| format!(" (last: {last})")).unwrap_or_default())]
     Deadline { after: Duration, last: Option<Box<Error>>, is_sent: bool },
 
     /// An HTTP answer that is not what the path promises.

@@ -127,7 +127,7 @@ impl Client {
             let greeted = tokio::time::timeout(limit, greet(endpoint)).await;
             greeted.unwrap_or_else(|_| {
                 endpoint.note_failed();
-                let reason = format!("it does not answer within {limit:?}");
+                let reason = format!("no response within {limit:?}");
                 Err(Error::Unreachable { endpoint: endpoint.text().to_owned(), reason })
             })?;
         }

@@ -76,8 +76,9 @@ impl Names {
 
 fn build(servers: &[SocketAddr]) -> io::Result<TokioResolver> {
     let mut builder = match servers {
-        [] => Resolver::builder_tokio()
-            .map_err(|error| io::Error::other(format!("resolver settings of this machine: {error}")))?,
+        [] => Resolver::builder_tokio().map_err(|error| {
+            io::Error::other(format!("cannot read the system's DNS configuration: {error}"))
+        })?,
         servers => {
             let servers = servers.iter().map(name_server).collect();
             let config = ResolverConfig::from_parts(None, Vec::new(), servers);

@@ -197,7 +197,7 @@ impl Client {
         if !answer.is_success() {
             return Err(fail(format!("answered {}: {}", answer.code, answer.text().trim_end())));
         }
-        serde_json::from_slice(&answer.body).map_err(|error| fail(format!("not a member's state: {error}")))
+        serde_json::from_slice(&answer.body).map_err(|error| fail(format!("invalid member state: {error}")))
     }
 }
 

@@ -145,5 +145,5 @@ async fn an_endpoint_that_takes_connections_and_says_nothing_is_passed_over() {
     }
     let client = Client::connect([&hanging.0, &hanging.0], timeouts).unwrap();
     let error = client.put(&Default::default()).await.unwrap_err();
-    assert!(error.is_unsent() && error.to_string().contains("does not answer within 300ms"), "{error}");
+    assert!(error.is_unsent() && error.to_string().contains("no response within 300ms"), "{error}");
 }

@@ -57,7 +57,7 @@ impl Tls {
     {
         // Names of SRV records end in a dot, those in certificates never do.
         let name = ServerName::try_from(host.trim_end_matches('.').to_owned());
-        let name = name.map_err(|_| io::Error::other(format!("no certificate can be for {host:?}")))?;
+        let name = name.map_err(|_| io::Error::other(format!("{host:?} is not a valid TLS server name")))?;
         let config = self.config(protocol).map_err(io::Error::other)?;
         let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
         connected.map_err(|error| io::Error::new(error.kind(), explain(&error.to_string())))
@@ -76,7 +76,7 @@ impl Tls {
                 let secret = secret.map_err(|error| unusable(key, "private key", &error))?;
                 builder.with_client_auth_cert(chain, secret).map_err(|error| {
                     let (certificate, key) = (certificate.display(), key.display());
-                    format!("{key} is not the key of the certificate in {certificate}: {error}")
+                    format!("private key {key} does not match the certificate in {certificate}: {error}")
                 })?
             }
         };
@@ -92,9 +92,9 @@ impl Tls {
         match &self.ca {
             Some(file) => {
                 for certificate in certificates(file)? {
-                    roots
-                        .add(certificate)
-                        .map_err(|error| format!("{} holds no CA: {error}", file.display()))?;
+                    roots.add(certificate).map_err(|error| {
+                        format!("{} contains no valid CA certificate: {error}", file.display())
+                    })?;
                 }
             }
             None => {
@@ -103,8 +103,8 @@ impl Tls {
                 if roots.is_empty() {
                     let why = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
                     return Err(format!(
-                        "this system has no CA certificates to check the server's with{why}; set SSL_CERT_FILE to a PEM \
-                         file that holds the server's CA"
+                        "this system has no CA certificates{why}; set SSL_CERT_FILE to a PEM file that \
+                         contains the server's CA"
                     ));
                 }
             }
@@ -123,23 +123,27 @@ fn unusable(file: &Path, wanted: &str, error: &PemError) -> String {
     let file = file.display();
     match error {
         PemError::Io(error) => format!("{file} cannot be read: {error}"),
-        PemError::NoItemsFound => format!("{file} holds no {wanted} in PEM"),
-        error => format!("{file} holds no {wanted} in PEM: {error}"),
+        PemError::NoItemsFound => format!("{file} contains no PEM {wanted}"),
+        error => format!("{file} contains no PEM {wanted}: {error}"),
     }
 }
 
 /// Parts of what rustls says, and what they mean to whoever set the client up. Some failures come only with
 /// the first answer, through layers that keep nothing but the text.
 const MEANINGS: &[(&str, &str)] = &[
-    ("UnknownIssuer", "its certificate is signed by none of the CAs that are trusted here"),
+    ("UnknownIssuer", "the server's certificate is not signed by a trusted CA"),
     // By one that has the name of a CA that is trusted, and another key.
-    ("BadSignature", "its certificate is signed by none of the CAs that are trusted here"),
-    ("CaUsedAsEndEntity", "its certificate is a CA's; one that is signed by that CA would be right"),
-    ("CertificateRequired", "it asks for a client certificate"),
-    ("BadCertificate", "it takes no client without a certificate, or not this one"),
-    ("UnknownCA", "it does not know the CA of the client certificate"),
-    ("InvalidContentType", "it speaks no TLS; http:// would be right"),
-    ("handshake eof", "it ends the connection when TLS begins; if it speaks none, http:// would be right"),
+    ("BadSignature", "the server's certificate is not signed by a trusted CA"),
+    ("CaUsedAsEndEntity", "the server presented a CA certificate; give it a certificate signed by that CA"),
+    ("CertificateRequired", "the server requires a client certificate"),
+    ("BadCertificate", "the client certificate is missing or was rejected"),
+    ("UnknownCA", "the server does not trust the CA of the client certificate"),
+    ("InvalidContentType", "the server does not use TLS; use http://"),
+    (
+        "handshake eof",
+        "the server closed the connection during the TLS handshake; if it does not use TLS, \
+                       use http://",
+    ),
 ];
 
 /// The same text with its meaning in front, where that is known.

@@ -82,7 +82,7 @@ impl Client {
                     reason: None,
                     endpoint: self.endpoints().collect::<Vec<_>>().join(","),
                     code: Code::Internal,
-                    text: "the token that was given for the user can stand in no header".to_owned(),
+                    text: "the server returned an auth token that is not a valid header value".to_owned(),
                 })?;
                 token.set_sensitive(true);
                 Entry::Token(token)

@@ -18,7 +18,7 @@ const NEXT_AFTER: Duration = Duration::from_millis(250);
 /// # Errors
 /// What the last one said, when all have refused; `NotFound` when there is none.
 pub async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut refused = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut refused = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
     let mut left = addresses.iter();
     let mut tried = FuturesUnordered::new();
     loop {

@@ -123,15 +123,14 @@ impl FromStr for Release {
 }
 
 /// Why everything that would need TLS is refused. The one place to change when TLS is served.
-pub const TLS_LATER: &str =
-    "TLS comes in a later release; until then it is refused instead of serving plain text";
+pub const TLS_LATER: &str = "TLS is not supported yet; use http:// URLs without TLS flags";
 
 /// Why no connection is made to, and nothing listens at, a URL of this scheme; none for `http`.
 pub fn why_not_served(scheme: &str) -> Option<&'static str> {
     match scheme {
         "http" => None,
         "https" | "unixs" => Some(TLS_LATER),
-        _ => Some("unix sockets are not served, only http://HOST:PORT"),
+        _ => Some("unix sockets are not supported; use http://HOST:PORT"),
     }
 }
 

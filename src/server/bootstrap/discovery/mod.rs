@@ -12,7 +12,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 
 use super::error::StartError;
@@ -85,7 +84,7 @@ pub(super) async fn stay_registered(
         pause = (pause * 2).min(PAUSE_MAX);
         let Ok(listing) = registry.read().await else { continue };
         if registrations::has_lost(&listing, &own, &plan) && registry.register(&own).await.is_ok() {
-            tracing::info!(member_id = %own.id, "registered again at the discovery service, which had lost it");
+            tracing::info!(member_id = %own.id, "registered again because the discovery service lost this member's entry");
         }
     }
 }
@@ -113,7 +112,7 @@ struct Joining<'a, R> {
 impl<R: Registry> Joining<'_, R> {
     /// The outer error is this member's disk.
     async fn run(&self) -> Result<Result<InitialCluster, Refusal>, StartError> {
-        let mut waits = ProgressLog::new("discovery waits for other members");
+        let mut waits = ProgressLog::new("waiting for members to register with the discovery service");
         let mut attempts = Attempts::new();
         loop {
             let listing = match self.registry.read().await {
@@ -148,7 +147,7 @@ impl<R: Registry> Joining<'_, R> {
                     attempts = Attempts::new();
                     let (place, size) = (self.registry.place(), listing.size);
                     let reason = format!(
-                        "waits at the discovery service {place} until {size} members are registered; {found} are"
+                        "waiting at discovery service {place}: {found} of {size} members are registered"
                     );
                     waits.report(self.local, ServerState::Starting, &reason, Vec::new());
                     self.registry.wait(&listing).await;
@@ -170,7 +169,7 @@ impl<R: Registry> Joining<'_, R> {
             return Err(Refusal::Unreachable { within: self.first.patience, why });
         }
         let url = self.registry.place();
-        let reason = format!("the discovery service {url} does not answer: {why}");
+        let reason = format!("discovery service {url} is unreachable: {why}");
         self.local.set_report(ServerState::Starting, &reason, Vec::new());
         tracing::warn!(url, reason = why, ?backoff, "retry connecting to discovery service");
         sleep(backoff).await;

@@ -171,38 +171,46 @@ impl Refusal {
     pub(super) fn advice(&self) -> String {
         const NEW_TOKEN: &str = "get a new token and start all members with it";
         // Once the token is full its cluster may run, and a new one for all members would end it.
-        const JOIN: &str = "if their cluster runs, remove this member from it if it is listed there, add it, and \
-                            start it with --initial-cluster-state=existing and --initial-cluster instead of the \
-                            token; a new cluster needs a new token";
+        const JOIN: &str = "if the cluster is running, add this member to it (remove it first if it is \
+                            listed), and start it with --initial-cluster-state=existing and \
+                            --initial-cluster instead of the token. To create a new cluster, use a new \
+                            token";
         match self {
             Refusal::SizeNotFound => {
-                "no size is set for this token: the token is unknown there; set its size first or get a new one"
-                    .to_owned()
+                "the token is unknown or has no size; set its size or get a new token".to_owned()
             }
-            Refusal::BadSize(text) => format!("the size is {text:?}; a number above 0 would be right"),
+            Refusal::BadSize(text) => format!("the token's size is {text:?}; set it to a positive integer"),
             Refusal::OtherSize { size, wanted } => {
-                format!("it is for {size} members, and --kvorum-discovery-size={wanted} is given; {NEW_TOKEN}")
+                format!(
+                    "the token is for {size} members, but --kvorum-discovery-size={wanted} is set; \
+                         {NEW_TOKEN}"
+                )
             }
             Refusal::Full { size } => {
-                format!("{size} other members have used this token up; {JOIN}")
+                format!("{size} other members have already used this token; {JOIN}")
             }
             Refusal::DuplicateId { id, is_full } => format!(
-                "member {id} is registered there, but not by this disk: the disk was lost, or another member has the \
-                 same peer URLs; {}",
+                "member {id} was registered from another data directory, so its data was lost or another \
+                 member has the same peer URLs; {}",
                 if *is_full { JOIN } else { NEW_TOKEN }
             ),
             Refusal::DuplicateName { cluster } => {
-                format!("two members of {cluster} have one name; give each its own --name, {NEW_TOKEN}")
+                format!(
+                    "two members of {cluster} have the same name; give each its own --name, then \
+                         {NEW_TOKEN}"
+                )
             }
             Refusal::DuplicateUrl { .. } => {
-                format!("give each member its own --initial-advertise-peer-urls, {NEW_TOKEN}")
+                format!("give each member its own --initial-advertise-peer-urls, then {NEW_TOKEN}")
             }
-            Refusal::BadUrl { entry, problem } => format!("{entry:?} is registered there: {problem}; {NEW_TOKEN}"),
-            Refusal::BadEndpoint(what) => format!("it answers no registry's JSON ({what}); check the URL"),
-            Refusal::Denied(_) => "--discovery-user and --discovery-password must be those of a user who may read \
-                                     and write the keys below /_etcd/registry/TOKEN/"
+            Refusal::BadUrl { entry, problem } => {
+                format!("registered entry {entry:?} is invalid: {problem}; {NEW_TOKEN}")
+            }
+            Refusal::BadEndpoint(what) => format!("unexpected response ({what}); check the discovery URL"),
+            Refusal::Denied(_) => "set --discovery-user and --discovery-password to a user that can read \
+                              and write the keys under /_etcd/registry/TOKEN/"
                 .to_owned(),
-            Refusal::Unreachable { within, why } => format!("nothing within {within:?}: {why}"),
+            Refusal::Unreachable { within, why } => format!("no response within {within:?}: {why}"),
         }
     }
 }

@@ -67,7 +67,7 @@ async fn tunnel(
         if !answer.status().is_success() {
             let status = answer.status();
             return Err(io::Error::other(format!(
-                "the proxy {proxy} does not lead to {place}: HTTP {status}"
+                "proxy {proxy} refused to connect to {place}: HTTP {status}"
             )));
         }
         hyper::upgrade::on(answer).await.map(TokioIo::new).map_err(io::Error::other)

@@ -25,7 +25,8 @@ impl<'a> RegistryV3<'a> {
     pub(crate) fn new(service: &'a ServiceV3, names: &Names) -> Result<Self, String> {
         let ServiceV3 { endpoints, timeouts, tls, user, .. } = service;
         if tls.by_default {
-            tls.check().map_err(|problem| format!("TLS to the discovery service: {problem}"))?;
+            tls.check()
+                .map_err(|problem| format!("invalid TLS settings for the discovery service: {problem}"))?;
         }
         let client = Client::connect_with(tls.clone(), names.clone(), endpoints, *timeouts)
             .map_err(|error| format!("--discovery-endpoints: {error}"))?;

@@ -169,13 +169,13 @@ fn nobody_forms_before_everybody_has_met() {
     for _ in 0..3 {
         for member in [0, 1] {
             let verdict = table.round(member);
-            assert_eq!(reasons(&verdict), ["no answer: connection refused"]);
+            assert_eq!(reasons(&verdict), ["no response: connection refused"]);
             assert!(matches!(verdict, Verdict::Wait(_)));
         }
     }
     table.start(2);
     let verdict = table.round(0);
-    assert_eq!(reasons(&verdict), ["it has not met infra2 yet", "it has not met infra1 yet"]);
+    assert_eq!(reasons(&verdict), ["has not reached infra2 yet", "has not reached infra1 yet"]);
     table.meet();
     assert!(matches!(table.round(0), Verdict::Form(_)));
 }
@@ -208,14 +208,14 @@ fn the_two_wiped_members_of_three_found_nothing_and_say_why() {
         for member in [0, 1] {
             let verdict = table.round(member);
             assert!(matches!(verdict, Verdict::Wait(_)), "{verdict:?}");
-            assert_eq!(reasons(&verdict), ["no answer: connection refused"]);
+            assert_eq!(reasons(&verdict), ["no response: connection refused"]);
         }
     }
     table.start(2);
     for member in [0, 1] {
         let verdict = table.round(member);
         assert!(matches!(verdict, Verdict::StayOut(_)), "{verdict:?}");
-        assert!(reasons(&verdict)[0].contains("this disk was lost or wiped"), "{verdict:?}");
+        assert!(reasons(&verdict)[0].contains("data was lost or wiped"), "{verdict:?}");
     }
     assert_eq!(table.disks[2], data, "nothing is overwritten");
 }
@@ -293,7 +293,10 @@ fn a_disk_wiped_before_the_formation_comes_back() {
         table.start(2);
         // Nobody forms with the old disk in mind.
         let verdict = table.round(0);
-        assert!(reasons(&verdict).contains(&"it lost its disk since it was met"), "{verdict:?}");
+        assert!(
+            reasons(&verdict).contains(&"its data directory changed since the last handshake"),
+            "{verdict:?}"
+        );
         table.meet();
         for member in 0..3 {
             let verdict = table.round(member);
@@ -325,7 +328,7 @@ fn a_new_disk_stays_out_when_one_that_was_away_has_formed() {
     wiped(&mut table, 0);
     // 1 has not formed and takes the new disk; without the third nothing comes of it.
     let verdict = table.round(0);
-    assert_eq!(reasons(&verdict), ["no answer: connection refused"]);
+    assert_eq!(reasons(&verdict), ["no response: connection refused"]);
     table.start(2);
     assert!(matches!(table.round(1), Verdict::Follow(_)));
     // 1 follows the third, its notes as well.
@@ -349,7 +352,7 @@ fn a_majority_of_new_disks_after_all_had_met_founds_nothing() {
     }
     let verdict = table.round(1);
     assert!(matches!(verdict, Verdict::StayOut(_)), "{verdict:?}");
-    assert!(reasons(&verdict)[0].contains("may have been formed and lost"), "{verdict:?}");
+    assert!(reasons(&verdict)[0].contains("may have been created and lost"), "{verdict:?}");
 }
 
 #[test]
@@ -377,14 +380,16 @@ fn another_plan_or_another_member_is_said_and_waited_for() {
     table.up[1] = true;
     let verdict = table.round(0);
     assert!(matches!(verdict, Verdict::Wait(_)));
-    assert!(reasons(&verdict)[0].starts_with("it founds another cluster, with token \"another token\""));
+    assert!(
+        reasons(&verdict)[0].starts_with("bootstrapping a different cluster, with token \"another token\"")
+    );
 
     let mut table = Table::of(3);
     (0..3).for_each(|member| table.start(member));
     // Both URLs lead to the same member.
     table.disks[2] = table.disks[1].clone();
     let verdict = table.round(0);
-    assert!(reasons(&verdict)[0].contains("answers at its URL"), "{verdict:?}");
+    assert!(reasons(&verdict)[0].contains("responds at its URL"), "{verdict:?}");
 }
 
 #[test]
@@ -523,7 +528,7 @@ fn members_that_were_added_together_do_not_wait_for_each_other() {
     live.push(Member { id: MemberId(99), is_learner: false, ..live[1].clone() });
     let mine = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
     let mut heard = join_round(&mut table, &live, &mine, &[0]);
-    let waits = Answer::NotReady { because: "it waits to join a running cluster itself".to_owned() };
+    let waits = Answer::NotReady { because: "waiting to join a running cluster".to_owned() };
     heard.insert(MemberId(99), Heard::Said(waits));
     assert_eq!(judge_joining(&mine, &live, &heard), Verdict::Join { cluster, epoch: Epoch::default(), me });
 }

@@ -147,7 +147,8 @@ fn condition(headers: &HeaderMap) -> Result<Option<LogIndex>, Status> {
     index.map(|index| Some(LogIndex(index))).ok_or_else(|| {
         let got = String::from_utf8_lossy(value.as_bytes()).into_owned();
         Status::invalid_argument(format!(
-            "{IF_MEMBERSHIP_HEADER} is {got:?}: it must be the number that {MEMBERSHIP_HEADER} of a member list had"
+            "invalid {IF_MEMBERSHIP_HEADER} {got:?}: use the {MEMBERSHIP_HEADER} value from a MemberList \
+             response"
         ))
     })
 }

@@ -250,7 +250,7 @@ where
 {
     let mut messages = Messages::new(headers, body, bytes_max);
     let message = std::future::poll_fn(|context| messages.poll_bytes(context)).await?;
-    let message = message.ok_or_else(|| Status::internal("the request holds no message"))?;
+    let message = message.ok_or_else(|| Status::internal("the request contains no message"))?;
     running.received(message.len());
     decode(message)
 }
@@ -514,6 +514,6 @@ mod tests {
         let deep = (0..51).fold(TxnRequest::default(), |inner, _| around(inner));
         let refusal = decode::<TxnRequest>(deep.encode_to_vec().into()).expect_err("one level too many");
         assert_eq!(refusal.code(), Code::InvalidArgument);
-        assert!(refusal.message().ends_with("at most 49 levels below the first are taken"), "{refusal}");
+        assert!(refusal.message().ends_with("the limit is 49 levels below the first"), "{refusal}");
     }
 }

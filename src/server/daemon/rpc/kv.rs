@@ -249,7 +249,7 @@ impl Kv {
         }
         // A write is done, and its answer waits for no turn among large reads.
         let bytes = tokio::task::spawn_blocking(move || frame(&message)).await;
-        bytes.unwrap_or_else(|_| Err(status::broken("a large answer"))).map(Encoded::Whole)
+        bytes.unwrap_or_else(|_| Err(status::broken("encoding the response"))).map(Encoded::Whole)
     }
 
     /// Runs a large read on a thread of its own, when its turn comes.
@@ -263,7 +263,7 @@ impl Kv {
             drop(turn);
             result
         };
-        tokio::task::spawn_blocking(read).await.unwrap_or_else(|_| Err(status::broken("a large read")))
+        tokio::task::spawn_blocking(read).await.unwrap_or_else(|_| Err(status::broken("reading the range")))
     }
 }
 
@@ -284,7 +284,7 @@ impl Drop for Pending<'_> {
 }
 
 fn wrong_outcome(of: &str, outcome: &Outcome) -> Status {
-    tracing::error!(command = of, ?outcome, "applied command answers with another command's outcome");
+    tracing::error!(command = of, ?outcome, "applied command returned the wrong result type");
     status::broken("applying the request")
 }
 

@@ -94,7 +94,7 @@ impl Maintenance {
             (Ok(AlarmAction::Activate | AlarmAction::Deactivate), None) => Vec::new(),
             (Err(_), _) => {
                 let text = format!(
-                    "alarm action {} is unknown: 0 (get), 1 (activate), 2 (deactivate)",
+                    "unknown alarm action {}; use 0 (get), 1 (activate) or 2 (deactivate)",
                     request.action
                 );
                 return Err(Status::invalid_argument(text));
@@ -178,7 +178,7 @@ fn alarm_kind(kind: i32) -> Result<Option<AlarmKind>, Status> {
         Ok(pb::AlarmType::Nospace) => Ok(Some(AlarmKind::NoSpace)),
         Ok(pb::AlarmType::Corrupt) => Ok(Some(AlarmKind::Corrupt)),
         Err(_) => Err(Status::invalid_argument(format!(
-            "alarm {kind} is unknown: 0 (none), 1 (NOSPACE), 2 (CORRUPT)"
+            "unknown alarm type {kind}; use 0 (none), 1 (NOSPACE) or 2 (CORRUPT)"
         ))),
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn invalid_client_api_version() -> Status {
 pub(super) fn nested_too_deeply() -> Status {
     etcdserver(
         Code::InvalidArgument,
-        "transactions are nested too deeply: at most 49 levels below the first are taken",
+        "transactions are nested too deeply: the limit is 49 levels below the first",
     )
 }
 
@@ -45,7 +45,7 @@ pub(super) fn too_large(bytes: usize, max: usize) -> Status {
 }
 
 pub(super) fn not_yet_listed() -> Status {
-    Status::unavailable("etcdserver: member has joined and has yet to read in the log what it is")
+    Status::unavailable("etcdserver: member has joined but has not applied its membership entry yet")
 }
 
 /// The member is on its way into a cluster, or holds; `why` is one line.
@@ -55,12 +55,12 @@ pub(super) fn not_running(why: &str) -> Status {
 
 /// A call of etcd's that we do not serve yet.
 pub(super) fn not_served(what: &str) -> Status {
-    Status::unimplemented(format!("{what} is not served by this version of kvorum"))
+    Status::unimplemented(format!("{what} is not supported by this version of kvorum"))
 }
 
 /// A piece of work of this member ended without an answer.
 pub(super) fn broken(what: &str) -> Status {
-    Status::internal(format!("{what} failed on this member; its log has the reason"))
+    Status::internal(format!("{what} failed; see this member's log for the cause"))
 }
 
 pub(super) fn of_invalid(error: Invalid) -> Status {
@@ -92,7 +92,7 @@ pub(super) fn of_rejection(rejection: Rejection) -> Status {
         Rejection::Corrupt => etcdserver(Code::DataLoss, "corrupt cluster"),
         Rejection::Membership(refusal) => of_refusal(refusal),
         // Whoever proposed it has its answer already; nobody waits for this one.
-        Rejection::AlreadyApplied => broken("a proposal that came twice"),
+        Rejection::AlreadyApplied => broken("applying a duplicate proposal"),
     }
 }
 

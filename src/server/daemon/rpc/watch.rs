@@ -81,7 +81,7 @@ async fn read(mut messages: Messages, requests: Requests) {
             Ok(Some(request)) => request,
             Ok(None) => return,
             Err(error) => {
-                tracing::debug!(%error, "watch stream cannot be read");
+                tracing::debug!(%error, "failed to read from watch stream");
                 return requests.close(CloseReason::Unreadable);
             }
         };
@@ -89,7 +89,7 @@ async fn read(mut messages: Messages, requests: Requests) {
             Some(RequestUnion::CreateRequest(create)) => requests.create(parse::watch_create(create)),
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(WatchId(cancel.watch_id)),
             Some(RequestUnion::ProgressRequest(_)) => requests.progress(),
-            None => tracing::debug!("watch request that asks for nothing is ignored"),
+            None => tracing::debug!("ignored empty watch request"),
         }
     }
 }

@@ -36,11 +36,11 @@ pub(super) async fn run(mode: AutoCompaction, handle: Handle, store: Store, cloc
         }
         let Some(revision) = schedule.due(store.revision(), clock.now()) else { continue };
         let begun = clock.now();
-        tracing::info!(%revision, "auto compaction begins");
+        tracing::info!(%revision, "starting auto compaction");
         match handle.propose(Command::Compact { revision, physical: false }).await {
             // Compacted by somebody else is as good.
             Ok(_) | Err(raft::Error::Rejected(Rejection::Compacted)) => {
-                tracing::info!(%revision, took = ?(clock.now() - begun), "auto compaction done");
+                tracing::info!(%revision, took = ?(clock.now() - begun), "completed auto compaction");
                 schedule.done(revision, clock.now());
             }
             Err(error) => {

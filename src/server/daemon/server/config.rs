@@ -540,7 +540,7 @@ fn first_start(settings: &Settings, name: &str, advertise_peer: &[HostUrl]) -> R
         patience: settings
             .duration("kvorum-discovery-timeout")
             .positive()
-            .ok_or("--kvorum-discovery-timeout must be above 0; 5m would be right")?,
+            .ok_or("--kvorum-discovery-timeout must be above 0, for example 5m")?,
     })
 }
 
@@ -554,14 +554,13 @@ fn recover(settings: &Settings) -> Result<Recover, String> {
         };
     }
     if !token.is_empty() {
-        return Err("--force-new-cluster and --kvorum-recover are both given; one of them decides which \
-                    disk begins anew, give that one alone"
-            .to_owned());
+        return Err(
+            "--force-new-cluster and --kvorum-recover cannot be used together; remove one of them".to_owned()
+        );
     }
     if settings.bool("kvorum-managed-membership") {
-        return Err("--force-new-cluster is refused beside --kvorum-managed-membership: whoever manages the \
-                    membership brings back a lost majority, and a member that began anew by itself would leave the \
-                    others behind"
+        return Err("--force-new-cluster cannot be used with --kvorum-managed-membership because it would \
+                    split the cluster; use the operator's quorum-loss recovery (spec.recovery)"
             .to_owned());
     }
     Ok(Recover::Forced)
@@ -577,8 +576,8 @@ fn source(settings: &Settings, name: &str, advertise_peer: &[HostUrl]) -> Result
     if let Some(url) = given("discovery") {
         if let Some(flag) = asks_for_tls(settings) {
             return Err(format!(
-                "{flag} is about --discovery-endpoints, and --discovery={url} is given; it is checked with the CAs of the \
-                 system, or with those in the file that SSL_CERT_FILE names"
+                "{flag} applies only to --discovery-endpoints, not to --discovery={url}; to trust a \
+                 private CA, set SSL_CERT_FILE"
             ));
         }
         let proxy = given("discovery-proxy").map(|proxy| parse_proxy(&proxy)).transpose()?;
@@ -631,8 +630,7 @@ fn discovery_tls(settings: &Settings, endpoints: &[String]) -> Result<Tls, Strin
     let asks = asks_for_tls(settings).or(begins("https://").map(String::as_str));
     match (asks, begins("http://").or(begins("unix:"))) {
         (Some(asks), Some(plain)) => Err(format!(
-            "--discovery-endpoints={plain} is plain text, and {asks} asks for TLS; https://HOST:PORT would be right for \
-             TLS"
+            "--discovery-endpoints={plain} is plain text, but {asks} requires TLS; use https://HOST:PORT"
         )),
         _ => Ok(Tls { ca, identity, skip_verify, by_default: asks.is_some() }),
     }
@@ -661,8 +659,8 @@ fn discovery_user(settings: &Settings) -> Result<Option<User>, String> {
         (Some((name, password)), false, true) if !name.is_empty() && !password.is_empty() => {
             Ok(Some(User { name: name.to_owned(), password: password.to_owned() }))
         }
-        (_, false, true) => Err("--discovery-user has no password; --discovery-password=PASSWORD or \
-                                 --discovery-user=NAME:PASSWORD would be right"
+        (_, false, true) => Err("--discovery-user has no password; set --discovery-password=PASSWORD or \
+                              --discovery-user=NAME:PASSWORD"
             .to_owned()),
     }
 }
@@ -671,7 +669,7 @@ fn discovery_user(settings: &Settings) -> Result<Option<User>, String> {
 fn name_servers(settings: &Settings) -> Result<Vec<SocketAddr>, String> {
     let parse = |text: &String| {
         let address = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
-        address.map_err(|_| format!("--kvorum-name-servers={text}: IP or IP:PORT would be right"))
+        address.map_err(|_| format!("--kvorum-name-servers={text}: expected IP or IP:PORT"))
     };
     settings.list("kvorum-name-servers").iter().map(parse).collect()
 }

@@ -40,11 +40,11 @@ impl PeerPort {
                 if let Some(raft) = self.raft.load_full()
                     && let Err(error) = raft.serve_peer(stream).await
                 {
-                    tracing::warn!(%error, "peer connection cannot be handed to raft");
+                    tracing::warn!(%error, "failed to pass a peer connection to Raft");
                 }
             }
             Ok(false) => serve_connection(stream, self.stage, self.http).await,
-            Err(_) => tracing::debug!("peer connection said nothing"),
+            Err(_) => tracing::debug!("peer connection sent no data"),
         }
     }
 }

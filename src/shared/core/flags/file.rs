@@ -19,7 +19,7 @@ pub fn from_file(text: &str) -> Result<Settings, Error> {
         Yaml::Mapping(map) => read_map(&map, Section::Top, &mut settings)?,
         _ => {
             return Err(Error::Invalid(
-                "configuration file: a map of flag names to values is needed".to_owned(),
+                "configuration file: expected a map of flag names to values".to_owned(),
             ));
         }
     }
@@ -84,8 +84,8 @@ impl Section {
         match self {
             Section::ClientSecurity | Section::PeerSecurity => Some(super::TLS_LATER),
             Section::DiscoverySecurity => Some(
-                "of TLS to the discovery service cacert, cert, key, insecure-transport and insecure-skip-tls-verify are \
-                 known",
+                "the supported discovery TLS keys are cacert, cert, key, insecure-transport and \
+                 insecure-skip-tls-verify",
             ),
             _ => None,
         }
@@ -101,7 +101,7 @@ fn read_map(map: &Mapping, section: Section, settings: &mut Settings) -> Result<
         if let Some(inner) = section.inner(&key) {
             match value {
                 Yaml::Mapping(map) => read_map(map, inner, settings)?,
-                _ => return Err(Error::Invalid(format!("invalid {key}: a map is needed"))),
+                _ => return Err(Error::Invalid(format!("invalid {key}: expected a map"))),
             }
             continue;
         }
@@ -133,27 +133,27 @@ fn set(flag: &'static Flag, value: &Yaml, settings: &mut Settings) -> Result<(),
         (_, Yaml::String(text)) if text.is_empty() => return Ok(()),
         (Kind::Bool, Yaml::Bool(on)) => Ok(Value::Bool(*on)),
         (Kind::Bool, Yaml::String(word)) => {
-            yaml_1_1_bool(word).map(Value::Bool).ok_or("true or false is needed")
+            yaml_1_1_bool(word).map(Value::Bool).ok_or("expected true or false")
         }
         (Kind::Duration, Yaml::Number(number)) => number
             .as_i64()
             .map(|nanos| Value::Duration(GoDuration { nanos }))
-            .ok_or("a whole number of nanoseconds is needed"),
-        (Kind::Duration, _) => Err("a whole number of nanoseconds is needed (600000000000 for 10m)"),
+            .ok_or("expected an integer number of nanoseconds"),
+        (Kind::Duration, _) => Err("expected an integer number of nanoseconds (600000000000 for 10m)"),
         (Kind::Int | Kind::Uint | Kind::Uint32, Yaml::Number(number)) => {
             return set_text(flag, &number.to_string(), settings);
         }
-        (Kind::Int | Kind::Uint | Kind::Uint32, _) => Err("a whole number is needed"),
+        (Kind::Int | Kind::Uint | Kind::Uint32, _) => Err("expected an integer"),
         (_, Yaml::String(text)) => return set_text(flag, text, settings),
         (Kind::Text, Yaml::Number(number)) => Ok(Value::Text(number.to_string())),
         (Kind::List | Kind::Urls | Kind::Origins | Kind::Choices(_), Yaml::Sequence(items)) => {
             let words: Option<Vec<&str>> = items.iter().map(Yaml::as_str).collect();
             match words {
                 Some(words) => return set_text(flag, &words.join(","), settings),
-                None => Err("a list of texts is needed"),
+                None => Err("expected a list of strings"),
             }
         }
-        _ => Err("a text is needed"),
+        _ => Err("expected a string"),
     };
     let value =
         parsed.map_err(|needed| Error::Invalid(format!("configuration file: {}: {needed}", flag.name)))?;

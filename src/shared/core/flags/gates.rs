@@ -19,24 +19,24 @@ pub struct Gate {
 
 /// Every gate, in alphabetical order.
 pub const GATES: &[Gate] = &[
-    effective("AllAlpha", "ALPHA", false, "turn on every gate of stage ALPHA that has an effect"),
-    gate("AllBeta", "BETA", false, "turn on every gate of stage BETA"),
+    effective("AllAlpha", "ALPHA", false, "enable all implemented ALPHA gates"),
+    gate("AllBeta", "BETA", false, "enable all BETA gates"),
     effective(
         "CompactHashCheck",
         "ALPHA",
         false,
-        "compare the members' data after compactions and raise the alarm CORRUPT where they differ",
+        "compare the members' data after each compaction and raise the CORRUPT alarm on a mismatch",
     ),
     gate("FastLeaseKeepAlive", "BETA", true, "renew leases without waiting for the applied index"),
     effective(
         "InitialCorruptCheck",
         "ALPHA",
         false,
-        "compare this member's data with its peers' before serving, and end if they differ",
+        "compare this member's data with its peers' before serving, and exit on a mismatch",
     ),
-    gate("LeaseCheckpoint", "ALPHA", false, "send the remaining time of leases to the other members"),
-    gate("LeaseCheckpointPersist", "ALPHA", false, "keep the remaining time of leases on disk"),
-    gate("PriorityRequest", "ALPHA", false, "let lease revocations through when the server is overloaded"),
+    gate("LeaseCheckpoint", "ALPHA", false, "replicate the remaining TTL of leases"),
+    gate("LeaseCheckpointPersist", "ALPHA", false, "persist the remaining TTL of leases"),
+    gate("PriorityRequest", "ALPHA", false, "prioritize lease revocations when the server is overloaded"),
     gate(
         "SetMemberLocalAddr",
         "ALPHA",

@@ -47,10 +47,10 @@ fn describe(flag: &Flag, text: &mut String) {
     let range = if flag.range.is_empty() { String::new() } else { format!(" ({})", flag.range) };
     let _ = writeln!(text, "    {}{range}", flag.help);
     let _ = match flag.effect {
-        Effect::Accepted(would) => writeln!(text, "    Without effect here; it would {would}."),
+        Effect::Accepted(would) => writeln!(text, "    No effect in Kvorum. In etcd it would {would}."),
         Effect::Refused(reason) => writeln!(text, "    Refused: {reason}."),
-        Effect::SameAs(target) => writeln!(text, "    The same as --{target}."),
-        Effect::Gate(gate) => writeln!(text, "    The same as --feature-gates={gate}=..."),
+        Effect::SameAs(target) => writeln!(text, "    Alias of --{target}."),
+        Effect::Gate(gate) => writeln!(text, "    Alias of --feature-gates={gate}=..."),
         Effect::Effective | Effect::Ignored => Ok(()),
     };
 }

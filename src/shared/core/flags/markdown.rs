@@ -20,7 +20,7 @@ pub fn markdown() -> String {
     for gate in GATES {
         let does = match gate.has_effect {
             true => format!("{}.", gate.does),
-            false => format!("*Without effect; it would {}.*", gate.does),
+            false => format!("*No effect. In etcd it would {}.*", gate.does),
         };
         let _ = writeln!(text, "| `{}` | {} | {} | {does} |", gate.name, gate.stage, gate.default);
     }
@@ -46,10 +46,10 @@ fn row(flag: &Flag, text: &mut String) {
     };
     let here = match flag.effect {
         Effect::Effective => flag.help.to_owned(),
-        Effect::Accepted(would) => format!("{} *Without effect; it would {would}.*", flag.help),
+        Effect::Accepted(would) => format!("{} *No effect. In etcd it would {would}.*", flag.help),
         Effect::Refused(reason) => format!("{} **Refused**: {reason}.", flag.help),
-        Effect::SameAs(target) => format!("The same as `--{target}`."),
-        Effect::Gate(gate) => format!("The same as `--feature-gates={gate}=...`."),
+        Effect::SameAs(target) => format!("Alias of `--{target}`."),
+        Effect::Gate(gate) => format!("Alias of `--feature-gates={gate}=...`."),
         Effect::Ignored => flag.help.to_owned(),
     };
     let variable = flag.variable();

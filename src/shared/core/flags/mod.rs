@@ -115,7 +115,7 @@ impl Group {
     pub fn title(self) -> &'static str {
         match self {
             Group::Usage => "Usage",
-            Group::Kvorum => "Kvorum's own",
+            Group::Kvorum => "Kvorum extensions",
             Group::Member => "Member",
             Group::Clustering => "Clustering",
             Group::Security => "Security",
@@ -125,7 +125,7 @@ impl Group {
             Group::Tracing => "Distributed tracing",
             Group::Features => "Features",
             Group::Unsafe => "Unsafe features",
-            Group::Former => "Former flags and spellings",
+            Group::Former => "Deprecated and removed flags",
         }
     }
 }

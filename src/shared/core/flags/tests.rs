@@ -412,19 +412,19 @@ fn the_discovery_service_has_a_part_of_the_file() {
 #[test]
 fn wrong_files() {
     for (text, problem) in [
-        ("heartbeat-interval: abc", "configuration file: heartbeat-interval: a whole number is needed"),
+        ("heartbeat-interval: abc", "configuration file: heartbeat-interval: expected an integer"),
         (
             "watch-progress-notify-interval: 10m",
             "configuration file: watch-progress-notify-interval: \
-             a whole number of nanoseconds is needed (600000000000 for 10m)",
+             expected an integer number of nanoseconds (600000000000 for 10m)",
         ),
         (
             "listen-client-urls: ftp://x",
             "unexpected error setting up listen-client-urls: \
              URL scheme must be http, https, unix, or unixs: ftp://x",
         ),
-        ("client-transport-security: true", "invalid client-transport-security: a map is needed"),
-        ("- name", "configuration file: a map of flag names to values is needed"),
+        ("client-transport-security: true", "invalid client-transport-security: expected a map"),
+        ("- name", "configuration file: expected a map of flag names to values"),
     ] {
         assert_eq!(from_file(text).expect_err(text), Error::Invalid(problem.to_owned()));
     }

@@ -56,7 +56,7 @@ impl Kind {
             Kind::Origins => "origins".to_owned(),
             Kind::List => "list".to_owned(),
             Kind::Choice(words) => words.join(" or "),
-            Kind::Choices(words) => format!("some of {}", words.join(", ")),
+            Kind::Choices(words) => format!("any of {}", words.join(", ")),
             Kind::Gates => "Name=bool list".to_owned(),
             Kind::Ignored => "ignored".to_owned(),
         }

@@ -74,8 +74,8 @@ pub enum Refusal {
     Moved { seen: u64, now: u64 },
     /// Somebody manages the membership who has to know of every change (ours: `--kvorum-managed-membership`).
     #[error(
-        "the membership is managed by an operator, which must know of every change: edit the KvorumCluster \
-         (spec.replicas, or the annotation kvorum.dev/replace), or set its spec.membership to Open first"
+        "the membership is managed by an operator; edit the KvorumCluster (spec.replicas, or the \
+         annotation kvorum.dev/replace), or set its spec.membership to Open first"
     )]
     Managed,
 }

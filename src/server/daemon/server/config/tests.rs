@@ -93,8 +93,8 @@ fn settings_that_do_not_go_together() {
         ("--log-outputs default,stderr", r#"multi logoutput for "default" is not supported yet"#),
         (
             "--force-new-cluster --kvorum-managed-membership",
-            "--force-new-cluster is refused beside --kvorum-managed-membership: whoever manages the membership \
-             brings back a lost majority, and a member that began anew by itself would leave the others behind",
+            "--force-new-cluster cannot be used with --kvorum-managed-membership because it would split \
+             the cluster; use the operator's quorum-loss recovery (spec.recovery)",
         ),
         ("--config-file /does/not/exist", "open /does/not/exist: No such file or directory (os error 2)"),
     ] {
@@ -221,15 +221,15 @@ fn there_is_one_way_to_a_cluster() {
         assert_eq!(refused(line), "both --discovery-token and --discovery-endpoints must be set", "{line}");
     }
     for (line, part) in [
-        ("--discovery ftp://h/t", "http://HOST:PORT/PATH/TOKEN would be right"),
-        ("--discovery h:1", "http://HOST:PORT/PATH/TOKEN would be right"),
+        ("--discovery ftp://h/t", "use http://HOST:PORT/PATH/TOKEN"),
+        ("--discovery h:1", "use http://HOST:PORT/PATH/TOKEN"),
         ("--discovery-token t --discovery-endpoints a:1, ", "must not contain empty endpoints"),
         (
             "--discovery-token t --discovery-endpoints a:1 --discovery-dial-timeout 0s",
             "--discovery-dial-timeout",
         ),
         ("--kvorum-discovery-timeout 0s", "--kvorum-discovery-timeout must be above 0"),
-        ("--kvorum-name-servers ns.example.com", "IP or IP:PORT would be right"),
+        ("--kvorum-name-servers ns.example.com", "expected IP or IP:PORT"),
     ] {
         let line = line.replace(", ", ",");
         assert!(refused(&line).contains(part), "{line}: {}", refused(&line));
@@ -259,17 +259,17 @@ fn tls_is_spoken_to_the_discovery_service_where_something_asks_for_it() {
     }
     for (flags, part) in [
         ("--discovery-endpoints a:1 --discovery-cert c.pem", "both --discovery-cert and --discovery-key"),
-        ("--discovery-endpoints http://a:1 --discovery-cacert c", "https://HOST:PORT would be right"),
+        ("--discovery-endpoints http://a:1 --discovery-cacert c", "use https://HOST:PORT"),
         ("--discovery-endpoints http://a:1 --discovery-insecure-transport=false", "http://a:1 is plain text"),
         ("--discovery-endpoints unix:///run/etcd --discovery-cacert c", "unix:///run/etcd is plain text"),
-        ("--discovery-endpoints http://a:1,https://c:3", "and https://c:3 asks for TLS"),
+        ("--discovery-endpoints http://a:1,https://c:3", "but https://c:3 requires TLS"),
     ] {
         let error = discovery_service(flags).expect_err(flags);
         assert!(error.contains(part), "{flags}: {error}");
     }
     let v2 =
         load("--discovery http://h:1/t --discovery-cacert ca.pem").expect_err("it is for v3").to_string();
-    assert!(v2.starts_with("--discovery-cacert is about --discovery-endpoints"), "{v2}");
+    assert!(v2.starts_with("--discovery-cacert applies only to --discovery-endpoints"), "{v2}");
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn the_discovery_services_user_may_be_given_with_its_password() {
     assert_eq!(user("--discovery-user a:b --discovery-password c"), given("a:b", "c"));
     for flags in ["--discovery-user a", "--discovery-user a:", "--discovery-user :b"] {
         let error = user(flags).expect_err(flags);
-        assert!(error.contains("--discovery-user=NAME:PASSWORD would be right"), "{error}");
+        assert!(error.contains("or --discovery-user=NAME:PASSWORD"), "{error}");
     }
     assert!(user("--discovery-password b").expect_err("whose?").contains("needs --discovery-user"));
 }
@@ -317,4 +317,17 @@ fn every_way_to_a_cluster_is_read() {
     }
     let servers = config("--kvorum-name-servers 10.0.0.2,10.0.0.3:5353").name_servers;
     assert_eq!(servers.iter().map(ToString::to_string).collect::<Vec<_>>(), ["10.0.0.2:53", "10.0.0.3:5353"]);
+}
+
+#[test]
+fn the_max_feature_level_defaults_to_the_latest_and_is_clamped() {
+    assert_eq!(config("").max_feature_level, FeatureLevel::LATEST);
+    assert_eq!(config("--kvorum-max-feature-level=99").max_feature_level, FeatureLevel::LATEST);
+    let deferred = Config::load([], [("KVORUM_MAX_FEATURE_LEVEL".into(), "0".into())]).unwrap();
+    assert_eq!(deferred.max_feature_level, FeatureLevel::BASE);
+    assert_eq!(deferred.first_start.max_feature_level, FeatureLevel::BASE);
+    for bad in ["-1", "0.2", "latest"] {
+        let error = load(&format!("--kvorum-max-feature-level={bad}")).unwrap_err().to_string();
+        assert!(error.contains(&format!("--kvorum-max-feature-level {bad:?}: use an integer")), "{error}");
+    }
 }

@@ -69,7 +69,7 @@ impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Data::Hash { hash, .. } => write!(f, "hash {hash:08x}"),
-            Data::Short => f.write_str("less than that revision"),
+            Data::Short => f.write_str("not reached that revision"),
         }
     }
 }
@@ -100,8 +100,8 @@ fn held_by_majority(said: &[Said], voters: usize) -> Option<Data> {
 /// Who holds what at the revision, in one line for people.
 pub(super) fn describe(question: Question, said: &[Said]) -> String {
     let told = said.iter().map(|said| match said.data {
-        Some(data) => format!("{} holds {data}", said.called),
-        None => format!("{} has not told", said.called),
+        Some(data) => format!("{} has {data}", said.called),
+        None => format!("{} did not respond", said.called),
     });
     format!("at revision {}: {}", question.revision, told.collect::<Vec<_>>().join(", "))
 }
@@ -202,7 +202,7 @@ mod tests {
         let question = Question { revision: Revision(17), applied: LogIndex(20) };
         assert_eq!(
             describe(question, &said(&[A, None, SHORT], &[])),
-            "at revision 17: m1 holds hash 0000000a, m2 has not told, m3 holds less than that revision"
+            "at revision 17: m1 has hash 0000000a, m2 did not respond, m3 has not reached that revision"
         );
     }
 }

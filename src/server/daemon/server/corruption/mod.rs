@@ -129,8 +129,8 @@ impl Checker {
         let Verdict::Differ(differing) = round.verdict() else { return None };
         differing.contains(&self.me).then(|| {
             Withdrawal(format!(
-                "its data differ from what a majority holds: {}. Remove the member from the cluster and add it \
-                 again with empty folders",
+                "this member's data differs from the majority's: {}. Remove the member and add it again \
+                 with empty directories",
                 round.describe()
             ))
         })
@@ -177,7 +177,7 @@ impl Checker {
         for member in accused {
             let raised = Command::RaiseAlarm(Alarm { member, kind: AlarmKind::Corrupt });
             if let Err(error) = self.raft.propose(raised).await {
-                tracing::warn!(%error, %member, "the alarm CORRUPT was not raised");
+                tracing::warn!(%error, %member, "failed to raise the CORRUPT alarm");
             }
         }
     }
@@ -300,7 +300,7 @@ impl Checker {
         };
         let detail = if agreement == Agreement::Agree { String::new() } else { round.describe() };
         if !detail.is_empty() {
-            tracing::error!(found = detail, "members hold different data");
+            tracing::error!(found = detail, "found a data hash mismatch between members");
         }
         let Revision(revision) = round.question.revision;
         *self.notes.compared.lock() = Some(Compared { agreement, revision, detail });

@@ -4,40 +4,42 @@ use crate::flags::{Flag, Kind, Releases};
 
 pub(super) const CLUSTERING: &[Flag] = &[
     Flag::urls("initial-advertise-peer-urls", "http://localhost:2380")
-        .help("This member's peer URLs as the other members know them."),
+        .help("Peer URLs that this member advertises to the cluster."),
     Flag::text("initial-cluster", "")
-        .range("NAME=URL,...; empty means this member alone; a name may stand several times")
-        .help("The members of the cluster at its founding, or as they are when this one joins."),
-    Flag::new("initial-cluster-state", Kind::Choice(&["new", "existing"]), "new")
-        .help("Found a new cluster, or join an existing one; without effect once the member has started."),
+        .range("NAME=URL,...; repeat a name for several URLs; empty means only this member")
+        .help("Initial members of a new cluster, or current members of the cluster to join."),
+    Flag::new("initial-cluster-state", Kind::Choice(&["new", "existing"]), "new").help(
+        "Whether to create a new cluster or join an existing one. Ignored after the first successful \
+               start.",
+    ),
     Flag::text("initial-cluster-token", "etcd-cluster")
-        .help("Word that keeps clusters apart; part of every member ID and of the cluster ID."),
+        .help("Token that distinguishes clusters. Member IDs and the cluster ID are derived from it."),
     Flag::urls("advertise-client-urls", "http://localhost:2379")
-        .help("This member's client URLs as clients are told."),
+        .help("Client URLs that this member advertises."),
     Flag::bool("strict-reconfig-check", "true")
-        .help("Refuse changes of membership that would endanger quorum."),
+        .help("Reject membership changes that could cause quorum loss."),
     Flag::bool("pre-vote", "true")
-        .help("Ask before campaigning, so that a member that comes back disturbs nobody."),
+        .help("Use Raft pre-vote, so that a rejoining member does not disrupt the leader."),
     Flag::text("auto-compaction-retention", "0")
-        .range("0 turns it off; hours, a duration, or a number of revisions")
-        .help("How much history compaction leaves."),
+        .range("hours, a duration, or a number of revisions; 0 disables it")
+        .help("How much history auto compaction keeps."),
     Flag::text("auto-compaction-mode", "periodic")
         .range("periodic or revision")
-        .help("Whether that is a time or a number of revisions."),
+        .help("Whether --auto-compaction-retention is a duration or a number of revisions."),
     Flag::uint("max-learners", "1")
         .releases(Releases::Since36)
-        .help("Most learners in the cluster at a time."),
+        .help("Maximum number of learners in the cluster."),
     Flag::text("discovery", "")
         .releases(Releases::Until36)
         .range("http[s]://HOST:PORT/PATH/TOKEN")
-        .help("URL of a v2 discovery service, token included; becomes the cluster's token."),
+        .help("URL of a v2 discovery service, including the token. It also serves as the cluster token."),
     Flag::new("discovery-fallback", Kind::Choice(&["exit", "proxy"]), "exit")
-        .accepted("serve as a v2 proxy when discovery fails; there is none, and the member ends as with exit")
+        .accepted("start a v2 proxy if discovery fails; Kvorum always behaves as with exit")
         .help("What to do when discovery fails; see --kvorum-hold-when-refused."),
     Flag::text("discovery-proxy", "")
         .releases(Releases::Until36)
         .range("http[s]://HOST:PORT")
-        .help("HTTP proxy on the way to the v2 discovery service."),
+        .help("HTTP proxy for requests to the v2 discovery service."),
     Flag::text("discovery-srv", "")
         .range("a domain; see --kvorum-discovery-size")
         .help("Domain whose SRV records list the members: _etcd-server-ssl._tcp and _etcd-server._tcp."),
@@ -50,45 +52,44 @@ pub(super) const CLUSTERING: &[Flag] = &[
         .help("Endpoints of a v3 discovery service."),
     Flag::duration("discovery-dial-timeout", "2s")
         .releases(Releases::Since36)
-        .help("Dial timeout towards the v3 discovery service."),
+        .help("Dial timeout for the v3 discovery service."),
     Flag::duration("discovery-request-timeout", "5s")
         .releases(Releases::Since36)
-        .help("Request timeout towards the v3 discovery service."),
+        .help("Request timeout for the v3 discovery service."),
     Flag::duration("discovery-keepalive-time", "2s")
         .releases(Releases::Since36)
-        .accepted("set how a silent connection to the discovery service is noticed; here pings go out every 10s, answered within 6s")
-        .help("Time between pings of the v3 discovery service."),
+        .accepted("configure keepalive for the discovery service; Kvorum pings every 10s with a 6s timeout")
+        .help("Keepalive interval for the v3 discovery service."),
     Flag::duration("discovery-keepalive-timeout", "6s")
         .releases(Releases::Since36)
-        .accepted("set how a silent connection to the discovery service is noticed; here pings go out every 10s, answered within 6s")
-        .help("Time to wait for the answer to such a ping."),
-    Flag::bool("discovery-insecure-transport", "true")
-        .releases(Releases::Since36)
-        .help("Speak to endpoints of the v3 discovery service without TLS unless they begin with https:// or a certificate is set."),
+        .accepted("configure keepalive for the discovery service; Kvorum pings every 10s with a 6s timeout")
+        .help("Time to wait for the response to a keepalive ping."),
+    Flag::bool("discovery-insecure-transport", "true").releases(Releases::Since36).help(
+        "Connect to the v3 discovery service without TLS, unless an endpoint starts with https:// or \
+               a certificate is set.",
+    ),
     Flag::bool("discovery-insecure-skip-tls-verify", "false")
         .releases(Releases::Since36)
-        .help("Trust any certificate of the v3 discovery service."),
+        .help("Skip verification of the v3 discovery service's certificate."),
     Flag::text("discovery-cert", "")
         .releases(Releases::Since36)
         .help("Client certificate for the v3 discovery service."),
     Flag::text("discovery-key", "")
         .releases(Releases::Since36)
-        .help("Key of that certificate."),
+        .help("Private key file of the corresponding certificate."),
     Flag::text("discovery-cacert", "")
         .releases(Releases::Since36)
-        .help("CA of the v3 discovery service; empty means the system's."),
+        .help("CA file for the v3 discovery service. Defaults to the system's CAs."),
     Flag::text("discovery-user", "")
         .releases(Releases::Since36)
         .range("NAME or NAME:PASSWORD")
-        .help("User at the v3 discovery service."),
-    Flag::text("discovery-password", "")
-        .releases(Releases::Since36)
-        .help("Password of that user."),
+        .help("User name for the v3 discovery service."),
+    Flag::text("discovery-password", "").releases(Releases::Since36).help("Password for --discovery-user."),
     Flag::new(
         "v2-deprecation",
         Kind::Choices(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
         "write-only",
     )
-    .accepted("choose a phase of removing the v2 store; there is none here")
-    .help("Phase of removing the v2 store; etcd 3.7 ignores it too."),
+    .accepted("select the v2 store deprecation stage; Kvorum has no v2 store")
+    .help("Deprecation stage of the v2 store. etcd 3.7 also ignores it."),
 ];

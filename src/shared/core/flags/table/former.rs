@@ -8,11 +8,14 @@ const PROXY_ONLY: &str = "tune the v2 proxy, which was removed in etcd 3.6";
 
 /// A spelling of 3.5 and 3.6 for a flag that lost its prefix since.
 const fn same(name: &'static str, kind: Kind, target: &'static str) -> Flag {
-    Flag::new(name, kind, "").same_as(target).releases(Releases::Until36).help("Older spelling.")
+    Flag::new(name, kind, "").same_as(target).releases(Releases::Until36).help("Deprecated alias.")
 }
 
 const fn gate(name: &'static str, default: &'static str, gate: &'static str) -> Flag {
-    Flag::bool(name, default).gate(gate).releases(Releases::Until36).help("Older spelling of a feature gate.")
+    Flag::bool(name, default)
+        .gate(gate)
+        .releases(Releases::Until36)
+        .help("Deprecated alias of a feature gate.")
 }
 
 const fn proxy(name: &'static str, default: &'static str) -> Flag {

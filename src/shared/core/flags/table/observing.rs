@@ -2,51 +2,48 @@
 
 use crate::flags::{Flag, Releases};
 
-const NO_TRACING: &str = "send spans to a collector; distributed tracing comes in a later release";
+const NO_TRACING: &str = "send spans to a collector; Kvorum does not support distributed tracing yet";
 
 pub(super) const MONITORING: &[Flag] = &[
     Flag::bool("enable-pprof", "false")
-        .accepted("serve Go's profiles under /debug/pprof; there are none")
+        .accepted("serve Go profiles at /debug/pprof; Kvorum has none")
         .help("Serve profiles."),
     Flag::text("metrics", "basic")
         .range("basic or extensive")
-        .help("extensive adds the histogram of gRPC handling times."),
+        .help("Level of detail of the metrics. extensive adds gRPC latency histograms."),
     Flag::urls("listen-metrics-urls", "")
         .range("IP address or localhost")
-        .help("More addresses for /metrics, /health, /livez and /readyz."),
+        .help("Additional addresses for /metrics, /health, /livez and /readyz."),
     Flag::duration("warning-unary-request-duration", "300ms")
         .releases(Releases::Since36)
-        .help("A unary request that takes longer is logged."),
+        .help("Log a warning if a unary request takes longer than this."),
 ];
 
 pub(super) const LOGGING: &[Flag] = &[
-    Flag::text("logger", "zap").range("zap").help("Shape of log lines; only zap's."),
+    Flag::text("logger", "zap").range("zap").help("Logger to emulate. Only zap is supported."),
     Flag::list("log-outputs", "default")
         .range("default, stderr, stdout, or files")
-        .help("Where log lines go; default is stderr."),
+        .help("Log destinations; default means stderr."),
     Flag::text("log-level", "info")
         .range("debug, info, warn, error, panic or fatal")
-        .help("Lowest level that is logged."),
-    Flag::text("log-format", "json")
-        .releases(Releases::Since36)
-        .range("json or console")
-        .help("Form of log lines."),
+        .help("Minimum log level."),
+    Flag::text("log-format", "json").releases(Releases::Since36).range("json or console").help("Log format."),
     Flag::bool("enable-log-rotation", "false")
-        .accepted("rotate the log file; let the system's log rotation do it")
+        .accepted("rotate the log file; use the system's log rotation instead")
         .help("Rotate a single log file."),
     Flag::text(
         "log-rotation-config-json",
         r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
     )
-    .accepted("set how the log file is rotated; let the system's log rotation do it")
-    .help("How to rotate it."),
+    .accepted("configure log rotation; use the system's log rotation instead")
+    .help("Log rotation settings, as JSON."),
 ];
 
 pub(super) const TRACING: &[Flag] = &[
     Flag::bool("enable-distributed-tracing", "false")
         .releases(Releases::Since36)
         .accepted(NO_TRACING)
-        .help("Send spans by OpenTelemetry."),
+        .help("Enable OpenTelemetry tracing."),
     Flag::text("distributed-tracing-address", "localhost:4317")
         .releases(Releases::Since36)
         .accepted(NO_TRACING)

@@ -3,43 +3,46 @@
 use crate::flags::{Flag, Releases};
 
 pub(super) const FEATURES: &[Flag] = &[
-    Flag::duration("corrupt-check-time", "0s")
-        .releases(Releases::Since36)
-        .help("Time between two comparisons of the members' data by the leader, which raise the alarm CORRUPT; 0s is \
-               never. See --kvorum-corruption-check-time."),
-    Flag::duration("compact-hash-check-time", "1m")
-        .releases(Releases::Since36)
-        .range("> 0")
-        .help("With --feature-gates=CompactHashCheck=true: time between two looks of the leader whether history was \
-               compacted, after which it compares the members' data."),
+    Flag::duration("corrupt-check-time", "0s").releases(Releases::Since36).help(
+        "Interval at which the leader compares the members' data hashes and raises the CORRUPT alarm \
+               on a mismatch; 0s disables the check. See also --kvorum-corruption-check-time.",
+    ),
+    Flag::duration("compact-hash-check-time", "1m").releases(Releases::Since36).range("> 0").help(
+        "Interval at which the leader checks for a new compaction and then compares the members' \
+               data hashes. Requires --feature-gates=CompactHashCheck=true.",
+    ),
     Flag::int("compaction-batch-limit", "1000")
         .releases(Releases::Since36)
-        .accepted("bound a step of compaction; compaction here never holds up requests")
-        .help("Most revisions that one step of compaction removes."),
+        .accepted("limit the compaction batch size; Kvorum's compaction does not block requests")
+        .help("Maximum number of revisions deleted per compaction batch."),
     Flag::duration("compaction-sleep-interval", "10ms")
         .releases(Releases::Since36)
-        .accepted("pause between steps of compaction; compaction here never holds up requests")
-        .help("Pause between two steps of compaction."),
+        .accepted("pause between compaction batches; Kvorum's compaction does not block requests")
+        .help("Pause between compaction batches."),
     Flag::duration("watch-progress-notify-interval", "10m")
         .releases(Releases::Since36)
-        .help("Time without events after which a watcher that asked for it is told the revision."),
+        .help("Interval of progress notifications for idle watchers that request them."),
     Flag::duration("warning-apply-duration", "100ms")
         .releases(Releases::Since36)
-        .help("An entry that takes longer to apply, or a read that does, is logged."),
+        .help("Log a warning if applying an entry or serving a read takes longer than this."),
     Flag::uint("bootstrap-defrag-threshold-megabytes", "0")
         .releases(Releases::Since36)
-        .accepted("defragment the bbolt file at the start; the store here is not bbolt")
-        .help("Space to gain that makes the server defragment at its start, in megabytes."),
+        .accepted("defragment the bbolt file at startup; Kvorum does not use bbolt")
+        .help("Minimum reclaimable space that triggers defragmentation at startup, in megabytes."),
     Flag::duration("downgrade-check-time", "5s")
         .releases(Releases::Since36)
-        .accepted("look for an ordered downgrade at this interval; downgrades come in a later release")
-        .help("Time between two looks for an ordered downgrade."),
+        .accepted(
+            "check the downgrade status at this interval; Kvorum does not support etcd's downgrade \
+                   API yet",
+        )
+        .help("Interval between downgrade status checks."),
 ];
 
 pub(super) const UNSAFE: &[Flag] = &[
-    Flag::bool("force-new-cluster", "false")
-        .help("Keep the data and make this member the only one; the end of the log is kept, too. Done once: left in \
-             the flags it does nothing until one start was made without it."),
+    Flag::bool("force-new-cluster", "false").help(
+        "Force a new single-member cluster from this member's data, including uncommitted log \
+               entries. It applies once, and again only after a start without the flag.",
+    ),
     Flag::bool("unsafe-no-fsync", "false")
-        .help("Do not sync the log to disk: a crash of the machine then loses acknowledged writes."),
+        .help("Do not fsync the WAL. A machine crash then loses acknowledged writes."),
 ];
