@@ -1,11 +1,11 @@
-//! The planner against the model, exhaustively: every order of everything that may happen, until
-//! nothing new is met. The model asserts at every move what must never be; and from every world
-//! that was met the cluster comes to rest once the disturbances stop.
+//! Explicit-state model checking of the planner. The search tries every order of events until it finds no new
+//! state. The model asserts its invariants at each step, and the cluster must converge from every state.
 //!
-//! What may happen is bounded: so many faults (of members, disks, nodes, the operator), one edit of the
-//! spec, one pass that acts on what has changed since it looked. How it happens is not.
+//! A budget bounds the number of faults, spec edits and races (reconciles that act on a stale observation).
+//! The small budgets here run in `make test`. The larger ones are in `long.rs`.
 
 mod expand;
+mod long;
 mod moves;
 mod search;
 
@@ -128,7 +128,7 @@ fn explore_by<const N: usize>(ways: Ways, mut worlds: [World; N], bounds: Bounds
     let (replicas, policy, began) = (spec.replicas, spec.recovery.policy, Instant::now());
     let exploration = Exploration::of(worlds, bounds, ways);
     exploration.assert_no_cycle();
-    // Told by every run, also of tests that pass.
+    // Writes to stderr directly, so that passing tests also report their size.
     let _ = writeln!(
         std::io::stderr(),
         "{replicas} members, {:?}, {policy:?}, {:?}: {} worlds, {} transitions, {} s",
@@ -140,168 +140,89 @@ fn explore_by<const N: usize>(ways: Ways, mut worlds: [World; N], bounds: Bounds
     );
 }
 
-#[test]
-fn one_member() {
-    explore(1, Scope::Spared, Budget { faults: 2, edits: 0, races: 1 });
-    explore(1, Scope::Spared, Budget { faults: 1, edits: 1, races: 1 });
+/// Expands a state along every path to it, to check that states with equal keys behave the same.
+/// The other explorations rely on that to expand each state only once.
+fn check_state_keys(world: World, scope: Scope, budget: Budget) {
+    explore_by(Ways::Every, [world], Bounds { scope, most: budget });
 }
 
-#[test]
-fn two_members() {
-    explore(2, Scope::Spared, Budget { faults: 2, edits: 0, races: 1 });
-    explore(2, Scope::Spared, Budget { faults: 1, edits: 1, races: 0 });
+/// Cordons, drains and loses the nodes of a three-member cluster.
+fn explore_nodes(on_drain: OnDrain, budget: Budget) {
+    let mut world = settled(3);
+    world.spec.replacement.on_drain = on_drain;
+    explore_from(world, Scope::Nodes, budget);
 }
 
-#[test]
-fn three_members() {
-    explore(3, Scope::Spared, Budget { faults: 2, edits: 0, races: 0 });
-    explore(3, Scope::Spared, Budget { faults: 1, edits: 1, races: 0 });
-    explore(3, Scope::Spared, Budget { faults: 1, edits: 0, races: 1 });
+/// Lets the cluster lose quorum under writes. Quorum may return, or be recovered according to `policy`.
+fn explore_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
+    explore_from(under_writes(replicas, policy), Scope::Lost, budget);
 }
 
-#[test]
-fn five_members() {
-    explore(5, Scope::Spared, Budget { faults: 1, edits: 0, races: 1 });
-}
-
-/// A world is gone on from once, however it was met. That shows all only if nothing that counts is left out where
-/// worlds are told apart.
-#[test]
-fn what_is_taken_for_the_same_goes_on_alike() {
-    let every = |world, most, scope| explore_by(Ways::Every, [world], Bounds { scope, most });
-    let budget = Budget { faults: 1, edits: 0, races: 1 };
-    every(World::new(1), Budget { edits: 1, ..budget }, Scope::Spared);
-    every(World::new(3), budget, Scope::Spared);
-    let mut world = settled(2);
-    world.begin_to_write();
-    every(world, budget, Scope::Lost);
-}
-
-/// Nodes are cordoned, drained, emptied and lost; members wait for them, or leave them.
-#[test]
-fn nodes() {
-    for (on_drain, faults) in [(OnDrain::Wait, 2), (OnDrain::Migrate, 1)] {
-        let mut world = settled(3);
-        world.spec.replacement.on_drain = on_drain;
-        explore_from(world.clone(), Scope::Nodes, Budget { faults, edits: 0, races: 1 });
-        explore_from(world, Scope::Nodes, Budget { faults: 1, edits: 1, races: 0 });
-    }
-}
-
-/// A founder's node goes before there is a cluster, or while it forms.
-#[test]
-fn nodes_of_founders() {
-    explore(3, Scope::Nodes, Budget { faults: 1, edits: 0, races: 1 });
-    explore(1, Scope::Nodes, Budget { faults: 2, edits: 0, races: 0 });
-}
-
-/// A majority may be lost, come back, or be given up: by the operator alone where nothing can be missing, by a
-/// person's leave, or by a person's hand.
-fn lost(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
-    explore_from(written_to(replicas, policy), Scope::Lost, budget);
-}
-
-fn written_to(replicas: i32, policy: RecoveryPolicy) -> World {
+fn under_writes(replicas: i32, policy: RecoveryPolicy) -> World {
     let mut world = settled(replicas);
     world.spec.recovery.policy = policy;
     world.begin_to_write();
     world
 }
 
-const POLICIES: [RecoveryPolicy; 3] =
-    [RecoveryPolicy::Automatic, RecoveryPolicy::Confirm, RecoveryPolicy::Manual];
+const FAULT: Budget = Budget { faults: 1, edits: 0, races: 0 };
+const FAULT_RACE: Budget = Budget { faults: 1, edits: 0, races: 1 };
+const FAULT_EDIT: Budget = Budget { faults: 1, edits: 1, races: 0 };
+const FAULT_EDIT_RACE: Budget = Budget { faults: 1, edits: 1, races: 1 };
+const TWO_FAULTS: Budget = Budget { faults: 2, edits: 0, races: 0 };
+const TWO_FAULTS_RACE: Budget = Budget { faults: 2, edits: 0, races: 1 };
 
 #[test]
-fn lost_majorities() {
-    for policy in POLICIES {
-        lost(1, policy, Budget { faults: 2, edits: 0, races: 1 });
-        lost(2, policy, Budget { faults: 1, edits: 0, races: 1 });
-        lost(3, policy, Budget { faults: 1, edits: 0, races: 0 });
-    }
+fn one_member() {
+    explore(1, Scope::Spared, TWO_FAULTS_RACE);
 }
 
-/// Everything that may happen at once, which takes too long for every run: `make explore`, for a machine that has
-/// nothing else to do.
-mod all_of_it {
-    use super::*;
+#[test]
+fn one_member_with_an_edit() {
+    explore(1, Scope::Spared, FAULT_EDIT_RACE);
+}
 
-    const ALL: Budget = Budget { faults: 2, edits: 1, races: 1 };
+#[test]
+fn two_members() {
+    explore(2, Scope::Spared, TWO_FAULTS_RACE);
+}
 
-    /// Too many worlds come of five at once, and of three whose majority is lost. Fewer do when the operator passes
-    /// before any time goes by, those in which the same members came in another order are taken for one, and clients
-    /// write no more once the last fault has come.
-    fn coarse(mut world: World) -> World {
-        (world.is_watched, world.has_no_order, world.falls_silent) = (true, true, true);
-        world
-    }
+#[test]
+fn two_members_with_an_edit() {
+    explore(2, Scope::Spared, FAULT_EDIT);
+}
 
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn one_member() {
-        explore(1, Scope::Spared, ALL);
-    }
+#[test]
+fn three_members_with_a_race() {
+    explore(3, Scope::Spared, FAULT_RACE);
+}
 
-    /// A step that was given up as lost took effect, and then somebody acts on what is over.
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn one_member_and_two_races() {
-        explore(1, Scope::Spared, Budget { races: 2, ..ALL });
-    }
+#[test]
+fn five_members() {
+    explore(5, Scope::Spared, FAULT_RACE);
+}
 
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn two_members() {
-        explore(2, Scope::Spared, ALL);
-    }
+#[test]
+fn state_keys_of_three_members() {
+    check_state_keys(World::new(3), Scope::Spared, FAULT_RACE);
+}
 
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn three_members() {
-        explore(3, Scope::Spared, ALL);
-    }
+#[test]
+fn node_faults() {
+    explore_nodes(OnDrain::Wait, TWO_FAULTS_RACE);
+    explore_nodes(OnDrain::Migrate, FAULT_RACE);
+}
 
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn five_members() {
-        explore(5, Scope::Spared, Budget { faults: 1, edits: 1, races: 1 });
-        explore(5, Scope::Spared, Budget { faults: 2, edits: 0, races: 1 });
-    }
+#[test]
+fn node_faults_during_bootstrap() {
+    explore(3, Scope::Nodes, FAULT_RACE);
+    explore(1, Scope::Nodes, TWO_FAULTS);
+}
 
-    /// Those that are born come to what those that are settled have met already.
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn five_members_settled_and_born() {
-        let worlds = [settled(5), World::new(5)].map(coarse);
-        explore_by(Ways::First, worlds, Bounds { scope: Scope::Spared, most: ALL });
-    }
-
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn nodes() {
-        for (on_drain, faults) in [(OnDrain::Wait, 2), (OnDrain::Migrate, 1)] {
-            let mut world = settled(3);
-            world.spec.replacement.on_drain = on_drain;
-            explore_from(world, Scope::Nodes, Budget { faults, ..ALL });
-        }
-    }
-
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn what_is_taken_for_the_same_goes_on_alike() {
-        let mut watched = World::new(1);
-        watched.is_watched = true;
-        explore_by(Ways::Every, [watched], Bounds { scope: Scope::Spared, most: ALL });
-    }
-
-    #[test]
-    #[ignore = "takes long: make explore"]
-    fn lost_majorities() {
-        let most = Budget { faults: 2, edits: 0, races: 0 };
-        for policy in POLICIES {
-            explore_from(coarse(written_to(2, policy)), Scope::Lost, most);
-            explore_from(coarse(written_to(3, policy)), Scope::Lost, most);
-        }
-        let five = coarse(written_to(5, RecoveryPolicy::Automatic));
-        explore_from(five, Scope::Lost, Budget { faults: 1, ..most });
+#[test]
+fn quorum_loss() {
+    for policy in [RecoveryPolicy::Automatic, RecoveryPolicy::Confirm, RecoveryPolicy::Manual] {
+        explore_quorum_loss(1, policy, TWO_FAULTS_RACE);
+        explore_quorum_loss(2, policy, FAULT_RACE);
     }
 }

@@ -1,0 +1,99 @@
+//! Explorations that are too large for `make test`. `make test-long PART=explore-NAME` runs one part.
+
+use kvorum_api::RecoveryPolicy::{Automatic, Confirm, Manual};
+
+use super::*;
+
+const FULL: Budget = Budget { faults: 2, edits: 1, races: 1 };
+
+/// Declares a module with one ignored test per case. Add a new part to `EXPLORE_PARTS` in the Makefile.
+macro_rules! part {
+    ($part:ident { $($name:ident: $case:expr;)+ }) => {
+        mod $part {
+            use super::*;
+            $(
+                #[test]
+                #[ignore = "run by make test-long"]
+                fn $name() {
+                    $case;
+                }
+            )+
+        }
+    };
+}
+
+/// Makes the operator reconcile before any time passes.
+fn watched(mut world: World) -> World {
+    world.is_watched = true;
+    world
+}
+
+/// Reduces the state space further than [`watched`]: the order of members is ignored, and clients stop writing after
+/// the last fault.
+fn coarse(mut world: World) -> World {
+    (world.has_no_order, world.falls_silent) = (true, true);
+    watched(world)
+}
+
+fn explore_coarse_quorum_loss(replicas: i32, policy: RecoveryPolicy, budget: Budget) {
+    explore_from(coarse(under_writes(replicas, policy)), Scope::Lost, budget);
+}
+
+part!(small {
+    one_member: explore(1, Scope::Spared, FULL);
+    // A step that was considered lost takes effect, and a later reconcile acts on a stale observation.
+    one_member_with_two_races: explore(1, Scope::Spared, Budget { races: 2, ..FULL });
+    two_members: explore(2, Scope::Spared, FULL);
+    three_members_with_two_faults: explore(3, Scope::Spared, TWO_FAULTS);
+    three_members_with_an_edit: explore(3, Scope::Spared, FAULT_EDIT);
+    state_keys_of_one_member: check_state_keys(World::new(1), Scope::Spared, FAULT_EDIT_RACE);
+    state_keys_of_one_watched_member: check_state_keys(watched(World::new(1)), Scope::Spared, FULL);
+    state_keys_in_quorum_loss: check_state_keys(under_writes(2, Automatic), Scope::Lost, FAULT_RACE);
+});
+
+part!(three {
+    full_budget: explore(3, Scope::Spared, FULL);
+});
+
+part!(five {
+    with_an_edit: explore(5, Scope::Spared, FAULT_EDIT_RACE);
+    with_two_faults: explore(5, Scope::Spared, TWO_FAULTS_RACE);
+});
+
+part!(five_full {
+    // One search, because a new cluster reaches many of the states of a running one.
+    running_and_new: explore_by(
+        Ways::First,
+        [settled(5), World::new(5)].map(coarse),
+        Bounds { scope: Scope::Spared, most: FULL },
+    );
+});
+
+part!(nodes {
+    wait_with_an_edit: explore_nodes(OnDrain::Wait, FAULT_EDIT);
+    wait_with_full_budget: explore_nodes(OnDrain::Wait, FULL);
+    migrate_with_an_edit: explore_nodes(OnDrain::Migrate, FAULT_EDIT);
+    migrate_with_an_edit_and_a_race: explore_nodes(OnDrain::Migrate, FAULT_EDIT_RACE);
+});
+
+part!(loss_small {
+    two_members_automatic: explore_coarse_quorum_loss(2, Automatic, TWO_FAULTS);
+    two_members_confirm: explore_coarse_quorum_loss(2, Confirm, TWO_FAULTS);
+    two_members_manual: explore_coarse_quorum_loss(2, Manual, TWO_FAULTS);
+    three_members_one_fault_automatic: explore_quorum_loss(3, Automatic, FAULT);
+    three_members_one_fault_confirm: explore_quorum_loss(3, Confirm, FAULT);
+    three_members_one_fault_manual: explore_quorum_loss(3, Manual, FAULT);
+    three_members_two_faults_manual: explore_coarse_quorum_loss(3, Manual, TWO_FAULTS);
+});
+
+part!(loss_automatic {
+    three_members_two_faults: explore_coarse_quorum_loss(3, Automatic, TWO_FAULTS);
+});
+
+part!(loss_confirm {
+    three_members_two_faults: explore_coarse_quorum_loss(3, Confirm, TWO_FAULTS);
+});
+
+part!(loss_five {
+    one_fault: explore_coarse_quorum_loss(5, Automatic, FAULT);
+});
