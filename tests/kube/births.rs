@@ -62,11 +62,11 @@ pub(crate) fn a_single_disk_is_lost(stage: &Stage) -> Result<()> {
     let id = bench.api.get("kvorumclusters", NAME)?["status"]["clusterId"].clone();
     bench.kubectl(&["delete", "persistentvolumeclaim", "one-member-0", "--wait=false"])?;
     bench.kubectl(&["delete", "pod", "one-member-0"])?;
-    refused(bench, NAME, "DataLost", "no new cluster is founded")?;
+    refused(bench, NAME, "DataLost", "refusing to bootstrap an empty cluster")?;
     std::thread::sleep(Duration::from_secs(5));
     let cluster = bench.api.get("kvorumclusters", NAME)?;
     ensure!(cluster["status"]["clusterId"] == id, "another cluster was founded: {}", cluster["status"]);
-    refused(bench, NAME, "DataLost", "no new cluster is founded")?;
+    refused(bench, NAME, "DataLost", "refusing to bootstrap an empty cluster")?;
     end(bench, NAME)
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::bench::{Bench, NAMESPACE, process_of};
 use crate::failures::on_one_node;
-use crate::figures::{median_and_worst, tell, timed};
+use crate::figures::{Mode, median_and_worst, publish, timed};
 use crate::operators;
 use crate::scenes::Stage;
 
@@ -28,22 +28,21 @@ const CROWD: &str = "crowd";
 const ALL_WITHIN: &str = "--timeout=300s";
 
 const HEAD: &str = "
-## Many clusters
+### Fifty clusters
 
-Fifty clusters of one member, all applied at once, beside as many bare Pods, each with a claim: clusters, Pods, and clusters again, so that
-a machine that becomes slower meanwhile does both justice. On one node, as rivals were measured; and on three, whose kubelets and proxies
-share the two cores of the machine. In between the objects that the operator makes for such clusters (a Pod with a member, a claim, two
-Services) are applied by kubectl, to see how long they take without an operator, a resource and its status.
+Fifty single-member clusters are applied at once and compared with fifty bare Pods that have one PVC each. The clusters run
+before and after the Pods, to cancel out drift in the machine's speed. *Resources only* applies each cluster's Pod, PVC and two
+Services with kubectl, without the operator.
 
-| where | clusters ready, seconds | their objects alone | bare Pods ready, seconds | times as long | target |
-|---|--:|--:|--:|--:|---|
+| Setup | Clusters, s | Resources only, s | Bare Pods, s | Clusters / bare Pods |
+|---|--:|--:|--:|--:|
 ";
 
-const HEAD_OF_MENDED: &str = "
-Ten Services, each taken from under another of these clusters, until it was made anew:
+const RECREATE_HEAD: &str = "
+Time to recreate a deleted Service, in ten of these clusters:
 
-| case | seconds, median | worst | target |
-|---|--:|--:|---|
+| Case | Median, s | Worst, s |
+|---|--:|--:|
 ";
 
 /// How long a crowd took to be ready, in seconds.
@@ -64,47 +63,47 @@ pub(crate) fn crowd(stage: &Stage) -> Result<()> {
     let [by_process, as_pod] = on_one_node(stage, || {
         Ok([operators::by_process(bench, || beside_pods(stage))?, beside_pods(stage)?])
     })?;
-    add(by_process.row("one node, the operator a process of the machine", "<= 1.3"));
-    add(as_pod.row("one node, the operator a Pod", "<= 1.3"));
+    add(by_process.row("One node, operator on the host"));
+    add(as_pod.row("One node, operator in a Pod"));
     let on_three = stage.quietly(|| {
         let pods = pods_ready(bench, &bare_pods(MANY))?;
         Ok(Ready { clusters: start_clusters(bench)?, objects: None, pods })
     })?;
-    add(on_three.row("three nodes, the operator a Pod; once each", ""));
+    add(on_three.row("Three nodes, operator in a Pod (one run each)"));
     let writes = writes_in_a_minute(bench)?;
     writes.iter().for_each(|write| bench.say(format!("written in a steady state: {write}")));
     let memory = operators::memory_mib(bench)?;
-    add(HEAD_OF_MENDED.to_owned());
-    add(mended("all members well", "", mend_some(bench)?));
+    add(RECREATE_HEAD.to_owned());
+    add(recreate_row("All members healthy", recreate_services(bench)?));
     let sick = process_of("crowd-0-0")?;
     let sick = sick.file_name().context("no process")?.to_string_lossy().into_owned();
     bench.run(Command::new("kill").args(["-STOP", &sick]))?;
     // The operator has asked it by then, and waits.
     std::thread::sleep(Duration::from_secs(10));
-    add(mended("while the member of another cluster hangs", "as long", mend_some(bench)?));
+    add(recreate_row("A member of another cluster hangs", recreate_services(bench)?));
     bench.run(Command::new("kill").args(["-CONT", &sick]))?;
     end_clusters(stage)?;
     let _ = writeln!(
         table,
-        "\nThe operator's memory with {} clusters: {memory:.0} MiB (target: 40 or less). What it wrote to the API server in a \
-         minute\nin which none of them had anything to do, besides its Lease: {} (target: 0).",
+        "\nWith {} clusters the operator used {memory:.0} MiB. Its API writes in one idle minute, \
+         not counting its Lease: {}.",
         MANY + 1,
         writes.len()
     );
-    tell(bench, &table, true)
+    publish(bench, &table, Mode::Append)
 }
 
 impl Ready {
-    fn row(&self, case: &str, target: &str) -> String {
+    fn row(&self, case: &str) -> String {
         let Ready { clusters, objects, pods } = self;
         let objects = objects.map(|objects| format!("{objects:.1}")).unwrap_or_default();
-        format!("| {case} | {clusters:.1} | {objects} | {pods:.1} | {:.2} | {target} |\n", clusters / pods)
+        format!("| {case} | {clusters:.1} | {objects} | {pods:.1} | {:.2} |\n", clusters / pods)
     }
 }
 
-fn mended(case: &str, target: &str, took: Vec<Duration>) -> String {
+fn recreate_row(case: &str, took: Vec<Duration>) -> String {
     let [median, worst] = median_and_worst(took);
-    format!("| {case} | {median:.2} | {worst:.2} | {target} |\n")
+    format!("| {case} | {median:.2} | {worst:.2} |\n")
 }
 
 fn beside_pods(stage: &Stage) -> Result<Ready> {
@@ -149,8 +148,8 @@ fn start_pods(bench: &Bench, count: usize, document: &str) -> Result<Duration> {
     Ok(took)
 }
 
-fn mend_some(bench: &Bench) -> Result<Vec<Duration>> {
-    (1..=TAKEN).map(|number| mend(bench, number)).collect()
+fn recreate_services(bench: &Bench) -> Result<Vec<Duration>> {
+    (1..=TAKEN).map(|number| recreate_service(bench, number)).collect()
 }
 
 /// Applied all at once, and told of by one watch. `kubectl wait` looks at one after the other and takes a tenth of a
@@ -256,7 +255,7 @@ spec:
 }
 
 /// The Service for clients of a cluster is taken away, and made anew.
-fn mend(bench: &Bench, number: usize) -> Result<Duration> {
+fn recreate_service(bench: &Bench, number: usize) -> Result<Duration> {
     let service = format!("crowd-{number}-client");
     let uid = || Ok::<_, anyhow::Error>(bench.api.get("services", &service)?["metadata"]["uid"].clone());
     let before = uid()?;

@@ -1,4 +1,4 @@
-//! How long the operator takes, and how long clients get no answer meanwhile: measured, not judged.
+//! Benchmarks how long operations take and how long they interrupt clients. Nothing is asserted about the times.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -35,16 +35,18 @@ const WRITE_WITHIN: Duration = Duration::from_millis(500);
 /// Between two writes of one client: gaps below it are not seen.
 const WRITE_EVERY: Duration = Duration::from_millis(10);
 
-const HEAD: &str = "# How long the operator takes
+const BEGIN_MARKER: &str = "<!-- generated: operator -->\n";
+const END_MARKER: &str = "<!-- end of generated: operator -->";
 
-Made by `make figures` on a Kubernetes with three nodes on one machine of two cores, the operator as a Pod, images on the nodes,
-two clients and `etcdctl` writing all the time: the median and the worst of the rounds. *Ready* is what `status` says:
-all members serve as specified. A *gap* is the longest time that a client, which writes every 10 ms, got no answer: one
-over a connection to a member that stays, one that connects anew, through the Service, for each write. Where gaps are told, a
-round begins five seconds after the one before.
+const HEAD: &str = "\
+The operator runs as a Pod, images are preloaded, and two clients and `etcdctl` write continuously.
+*Ready* is the cluster's `Ready` condition.
 
-| case | seconds, median | worst | gap, kept connection | gap, fresh connections | target |
-|---|--:|--:|--:|--:|---|
+A *gap* is the longest time without a response for a client that writes every 10 ms. One client keeps a connection to a member
+that stays. The other reconnects through the Service for each write. Rounds that measure gaps are 5 s apart.
+
+| Operation | Median, s | Worst, s | Gap, kept connection, s | Gap, new connections, s |
+|---|--:|--:|--:|--:|
 ";
 
 /// One round of one case.
@@ -65,42 +67,30 @@ struct Gaps {
 }
 
 pub(crate) fn figures(stage: &Stage) -> Result<()> {
-    let mut table = HEAD.to_owned();
-    let mut add = |case: &str, target: &str, rounds: Vec<Round>| {
-        let row = row(case, target, &rounds);
+    let (version, cores) = (env!("CARGO_PKG_VERSION"), std::thread::available_parallelism()?);
+    let mut table = format!(
+        "Measured on Kvorum {version} with `make figures`, on a three-node Kubernetes cluster on one \
+         {cores}-core machine.\n{HEAD}"
+    );
+    let mut add = |case: &str, rounds: Vec<Round>| {
+        let row = row(case, &rounds);
         stage.bench.say(row.trim_end());
         table.push_str(&row);
     };
-    add("applied to three members ready", "<= 5 s", rounds(|| form(stage.bench))?);
-    add(
-        "the same on one node, the operator a process of the machine",
-        "rivals: 14 to 34 s",
-        form_by_process(stage.bench)?,
-    );
+    add("Create three members, until Ready", rounds(|| form(stage.bench))?);
+    add("The same on one node, operator on the host", form_by_process(stage.bench)?);
     let probe = Probe::start(&endpoint(stage.bench, "three-members")?);
     let (mut out, mut within) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         out.push(scale_out(stage, &probe)?);
         within.push(scale_in(stage, &probe)?);
     }
-    add("scale 3 to 5", "<= 8 s; gaps <= 0.1 s", out);
-    add("scale 5 to 3, the leader among the removed", "<= 4 s; gaps <= 0.1 s", within);
-    add(
-        "Pod of a follower deleted to healthy",
-        "<= 5 s; gap <= 0.1 s",
-        rounds(|| lose_pod(stage, &probe, false))?,
-    );
-    add(
-        "Pod of the leader deleted to healthy",
-        "<= 5 s; gap <= 0.1 s",
-        rounds(|| lose_pod(stage, &probe, true))?,
-    );
-    add("claim and Pod deleted to a promoted replacement", "<= 15 s", rounds(|| lose_claim(stage, &probe))?);
-    add(
-        "two other Pods start and end, the cluster is left alone",
-        "the machine's own gaps",
-        rounds(|| leave_alone(stage, &probe))?,
-    );
+    add("Scale from 3 to 5", out);
+    add("Scale from 5 to 3, removing the leader", within);
+    add("Follower Pod deleted, until healthy", rounds(|| lose_pod(stage, &probe, false))?);
+    add("Leader Pod deleted, until healthy", rounds(|| lose_pod(stage, &probe, true))?);
+    add("PVC and Pod deleted, until the replacement is promoted", rounds(|| lose_claim(stage, &probe))?);
+    add("Baseline: two unrelated Pods start and stop", rounds(|| leave_alone(stage, &probe))?);
     drop(probe);
     let memory = operators::memory_mib(stage.bench)?;
     let (mut plan, mut serve, mut three) = (Vec::new(), Vec::new(), Vec::new());
@@ -110,44 +100,49 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
         serve.push(serving);
         three.push(whole);
     }
-    add("2 of 3 disks lost: to a published plan", "<= 15 s", plan);
-    add("... from a person's leave to serving", "<= 10 s", serve);
-    add("... from a person's leave to three members", "<= 25 s", three);
-    add(
-        "the same document without Kubernetes: to three members ready",
-        "<= 2 s",
-        rounds(|| form_local(stage))?,
-    );
-    let _ = writeln!(
-        table,
-        "\nThe operator's memory meanwhile, with one cluster: {memory:.0} MiB (target: 30 or less)."
-    );
-    tell(stage.bench, &table, false)
+    add("2 of 3 volumes lost, until a plan is published", plan);
+    add("Plan confirmed, until serving", serve);
+    add("Plan confirmed, until three members", three);
+    add("Create three members without Kubernetes", rounds(|| form_local(stage))?);
+    let _ = writeln!(table, "\nOperator memory with one cluster: {memory:.0} MiB.");
+    publish(stage.bench, &table, Mode::Replace)
 }
 
-/// Written where `KVORUM_FIGURES` says, or printed.
-pub(crate) fn tell(bench: &Bench, text: &str, more: bool) -> Result<()> {
-    let Some(path) = std::env::var_os("KVORUM_FIGURES") else {
-        bench.say(text);
-        return Ok(());
+/// What [`publish`] does with the existing generated text.
+#[derive(Clone, Copy)]
+pub(crate) enum Mode {
+    Replace,
+    Append,
+}
+
+/// Prints `text`. If `KVORUM_FIGURES` names a page, also writes it between the markers of that page.
+pub(crate) fn publish(bench: &Bench, text: &str, mode: Mode) -> Result<()> {
+    bench.say(text);
+    let Ok(name) = std::env::var("KVORUM_FIGURES") else { return Ok(()) };
+    let path = bench.path(&name);
+    let page = std::fs::read_to_string(&path).with_context(|| format!("read {name}"))?;
+    let missing = || format!("{name} has no generated section: add the lines\n{BEGIN_MARKER}{END_MARKER}");
+    let (before, rest) = page.split_once(BEGIN_MARKER).with_context(missing)?;
+    let (section, after) = rest.split_once(END_MARKER).with_context(missing)?;
+    let kept = match mode {
+        Mode::Replace => "",
+        Mode::Append => section,
     };
-    let path = bench.path(&path.to_string_lossy());
-    let before = if more { std::fs::read_to_string(&path)? } else { String::new() };
-    Ok(std::fs::write(path, before + text)?)
+    Ok(std::fs::write(path, [before, BEGIN_MARKER, kept, text, END_MARKER, after].concat())?)
 }
 
 fn rounds(mut one: impl FnMut() -> Result<Round>) -> Result<Vec<Round>> {
     (0..ROUNDS).map(|_| one()).collect()
 }
 
-fn row(case: &str, target: &str, rounds: &[Round]) -> String {
+fn row(case: &str, rounds: &[Round]) -> String {
     let [median, worst] = median_and_worst(rounds.iter().map(|round| round.took).collect());
     let longest = |of: fn(&Gaps) -> Duration| {
         let gap = rounds.iter().filter_map(|round| round.gaps.as_ref()).map(of).max();
         gap.map(|gap| format!("{:.2}", gap.as_secs_f64())).unwrap_or_default()
     };
     let (kept, fresh) = (longest(|gaps| gaps.kept), longest(|gaps| gaps.fresh));
-    format!("| {case} | {median:.1} | {worst:.1} | {kept} | {fresh} | {target} |\n")
+    format!("| {case} | {median:.1} | {worst:.1} | {kept} | {fresh} |\n")
 }
 
 /// In seconds; of an even number the median is between the two in the middle.
@@ -183,7 +178,7 @@ fn form(bench: &Bench) -> Result<Round> {
     Ok(Round::of(took))
 }
 
-/// As its rivals were measured.
+/// Creates the cluster on one node, with the operator running on the host.
 fn form_by_process(bench: &Bench) -> Result<Vec<Round>> {
     on_first_node(bench, || operators::by_process(bench, || rounds(|| form(bench))))
 }

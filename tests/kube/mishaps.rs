@@ -98,7 +98,7 @@ pub(crate) fn upgrade_halts(stage: &Stage) -> Result<()> {
     let (cluster, now) = (stage.cluster()?, stage.lives()?);
     let ready = condition(&cluster, "Ready");
     let told = text(&ready["message"]);
-    ensure!(ready["reason"] == "Halted" && told.contains("take it back"), "no way out is told: {ready}");
+    ensure!(ready["reason"] == "Halted" && told.contains("fix or revert"), "Ready names no fix: {ready}");
     ensure!(condition(&cluster, "Available")["status"] == "True", "the rest does not serve: {cluster}");
     let kept = before.iter().filter(|(name, life)| now.get(*name) == Some(*life)).count();
     ensure!(kept == 2, "members were {before:?}, and are {now:?}");

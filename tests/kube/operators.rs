@@ -123,7 +123,7 @@ fn both_ready(bench: &Bench) -> Result<()> {
 }
 
 /// The Pod that holds the Lease.
-fn holder(bench: &Bench) -> Result<String> {
+pub(crate) fn holder(bench: &Bench) -> Result<String> {
     let of_lease = "jsonpath={.items[0].spec.holderIdentity}";
     bench.kubectl(&["--namespace", SYSTEM, "get", "leases", "--output", of_lease])
 }

@@ -1,4 +1,4 @@
-//! The scenes of the story, in their order. Each ends with a cluster that is Ready.
+//! The cluster under test and the basic scenarios. `catalog.rs` lists all scenarios in order.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
@@ -8,67 +8,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::bench::Bench;
-use crate::births;
-use crate::crowd::crowd;
-use crate::failures;
-use crate::figures::figures;
-use crate::mishaps;
-use crate::operators;
-use crate::recovery;
-use crate::walk_through::walk_through;
 use crate::witness::Witness;
 use crate::writers::Writers;
-
-/// In the order in which they play.
-pub(crate) const ALL: &[(&str, Scene)] = &[
-    ("put-get", put_get),
-    ("steady", steady),
-    ("scale-out", scale_out),
-    ("scale-in", scale_in),
-    ("roll", roll),
-    ("delete-pod", delete_pod),
-    ("drain", drain),
-    ("replace", failures::replace),
-    ("replace-leader", failures::replace_leader),
-    ("node-lost", failures::node_lost),
-    ("node-out-of-service", failures::node_out_of_service),
-    ("node-cut", failures::node_cut),
-    ("drain-migrate", failures::drain_migrate),
-    ("operator-killed", operators::killed),
-    ("operator-in-reserve", operators::in_reserve),
-    ("operator-upgraded", operators::upgraded),
-    ("api-server-away", mishaps::api_server_away),
-    ("dns-away", mishaps::dns_away),
-    ("upgrade-halts", mishaps::upgrade_halts),
-    ("clock-turned", mishaps::clock_turned),
-    ("wrong-specs", wrong_specs),
-    ("taken-name", taken_name),
-    ("born-by-own-discovery", births::by_own_discovery),
-    ("born-by-own-records", births::by_own_records),
-    ("born-by-a-token", births::by_a_token),
-    ("single-disk-lost", births::a_single_disk_is_lost),
-    ("walk-through", walk_through),
-    ("half-lost", recovery::half),
-    ("majority-lost-automatic", recovery::automatic),
-    ("majority-lost-confirm", recovery::confirm),
-    ("majority-lost-manual", recovery::manual),
-    ("all-pods-deleted", recovery::all_pods_deleted),
-    ("hibernate", hibernate),
-    ("deletion-protected", deletion_protected),
-    ("delete-and-return", delete_and_return),
-    ("volumes-grow", volumes_grow),
-    ("delete-for-good", delete_for_good),
-];
-
-/// Long scenes take turns in CI: each time the story is played with those of one slice.
-pub(crate) const SLICES: &[&[&str]] = &[
-    &["node-lost", "dns-away", "majority-lost-confirm", "born-by-own-records"],
-    &["api-server-away", "operator-in-reserve", "operator-upgraded", "born-by-own-discovery"],
-    &["node-out-of-service", "node-cut", "upgrade-halts", "clock-turned", "majority-lost-manual"],
-];
-
-/// Scenes that are played when they are asked for by name: they measure, or were not yet seen whole.
-pub(crate) const BY_NAME: &[(&str, Scene)] = &[("figures", figures), ("crowd", crowd)];
 
 pub(crate) type Scene = fn(&Stage) -> Result<()>;
 
@@ -130,6 +71,14 @@ impl Stage {
         Ok(())
     }
 
+    /// Waits for more acknowledged writes, then checks that no write was lost and that quorum held.
+    pub(crate) fn check_progress(&self) -> Result<()> {
+        let before = self.writers.acknowledged();
+        self.bench
+            .wait("the cluster accepts writes", STEP, || Ok(self.writers.acknowledged() > before + 20))?;
+        tokio::runtime::Handle::current().block_on(self.check())
+    }
+
     /// Without the clients, which take their part of this machine.
     pub(crate) fn quietly<T>(&self, done: impl FnOnce() -> Result<T>) -> Result<T> {
         self.writers.rest();
@@ -156,7 +105,7 @@ impl Stage {
 
     pub(crate) async fn end(self) -> Result<()> {
         self.writers.stop().await;
-        self.bench.say("the story is told");
+        self.bench.say("all scenarios passed");
         Ok(())
     }
 
@@ -261,7 +210,7 @@ pub(crate) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-fn put_get(stage: &Stage) -> Result<()> {
+pub(crate) fn put_get(stage: &Stage) -> Result<()> {
     let endpoint = endpoint(stage.bench, &stage.name)?;
     let ctl = |arguments: &[&str]| {
         stage.bench.run(stage.bench.tool("etcdctl").args(["--endpoints", &endpoint]).args(arguments))
@@ -288,7 +237,7 @@ fn put_get(stage: &Stage) -> Result<()> {
 }
 
 /// Under load of clients, a cluster with nothing to do makes no object change.
-fn steady(stage: &Stage) -> Result<()> {
+pub(crate) fn steady(stage: &Stage) -> Result<()> {
     let versions = || -> Result<Vec<String>> {
         let cluster = stage.cluster()?;
         let status = cluster["status"].as_object().into_iter().flatten();
@@ -318,7 +267,7 @@ fn steady(stage: &Stage) -> Result<()> {
 }
 
 /// Of each new member people can read when and why it came.
-fn scale_out(stage: &Stage) -> Result<()> {
+pub(crate) fn scale_out(stage: &Stage) -> Result<()> {
     let before = stage.objects("pods")?;
     stage.scale(5)?;
     stage.wait_ready(5)?;
@@ -340,7 +289,7 @@ pub(crate) fn scale_in(stage: &Stage) -> Result<()> {
 }
 
 /// A new election timeout reaches every member, the leader last.
-fn roll(stage: &Stage) -> Result<()> {
+pub(crate) fn roll(stage: &Stage) -> Result<()> {
     let before = stage.objects("pods")?;
     let leader = stage.leader()?;
     stage.patch(r#"{"spec": {"timing": {"electionTimeoutMs": 1500}}}"#)?;
@@ -366,7 +315,7 @@ fn roll(stage: &Stage) -> Result<()> {
 }
 
 /// A deleted Pod comes back as the same member on the same disk.
-fn delete_pod(stage: &Stage) -> Result<()> {
+pub(crate) fn delete_pod(stage: &Stage) -> Result<()> {
     let leader = stage.leader()?;
     let pods = stage.objects("pods")?;
     let (name, old) = pods.iter().find(|(name, _)| **name != leader).context("no follower")?;
@@ -386,7 +335,7 @@ fn delete_pod(stage: &Stage) -> Result<()> {
 }
 
 /// The member of a drained node waits for its disk; the others serve.
-fn drain(stage: &Stage) -> Result<()> {
+pub(crate) fn drain(stage: &Stage) -> Result<()> {
     for node in ["node-1", "node-2", "node-3"] {
         let here: Vec<_> =
             stage.objects("pods")?.into_iter().filter(|(_, pod)| pod["spec"]["nodeName"] == node).collect();
@@ -431,7 +380,7 @@ fn nobody_else_goes(stage: &Stage, waiting: &str) -> Result<()> {
 }
 
 /// What a user may get wrong, and the words that the API server must answer with.
-fn wrong_specs(stage: &Stage) -> Result<()> {
+pub(crate) fn wrong_specs(stage: &Stage) -> Result<()> {
     let before = stage.objects("pods")?;
     let cases = [
         ("replicas: 0", vec!["replicas", "greater than or equal to 1"]),
@@ -441,14 +390,14 @@ fn wrong_specs(stage: &Stage) -> Result<()> {
         ),
         ("timing: {electionTimeoutMs: 60000}", vec!["electionTimeoutMs", "50000"]),
         ("replicaz: 3", vec!["unknown field", "replicaz"]),
-        ("storage: {className: other}", vec!["className is other", "cannot change after creation"]),
+        ("storage: {className: other}", vec!["className is other", "the field is immutable"]),
         ("storage: {size: 1Mi}", vec!["1Mi", "cannot shrink"]),
-        ("bootstrap: {static: {}, srv: {own: {}}}", vec!["holds static srv", "exactly one of"]),
+        ("bootstrap: {static: {}, srv: {own: {}}}", vec!["sets static srv", "exactly one of"]),
         (
             r#"bootstrap: {discovery: {etcd: {endpoints: ["http://a:1", "https://b:2"], token: t}}}"#,
-            vec!["endpoints holds http://a:1 beside https://b:2"],
+            vec!["endpoints mixes http://a:1 and https://b:2"],
         ),
-        ("bootstrap: {srv: {own: {}}}", vec!["spec.bootstrap is srv.own", "put back static"]),
+        ("bootstrap: {srv: {own: {}}}", vec!["spec.bootstrap is srv.own", "revert it to static"]),
     ];
     let document = |spec: &str| {
         let name = &stage.name;
@@ -457,10 +406,7 @@ fn wrong_specs(stage: &Stage) -> Result<()> {
         )
     };
     let warning = stage.bench.apply_dry(&document("replicas: 4"))?;
-    ensure!(
-        warning.contains("an odd number serves better"),
-        "four members are no reason to warn: {warning:?}"
-    );
+    ensure!(warning.contains("use an odd number"), "four members are no reason to warn: {warning:?}");
     for (spec, words) in cases {
         let refusal = stage.bench.refusal(&document(spec))?;
         for word in words {
@@ -477,7 +423,7 @@ fn wrong_specs(stage: &Stage) -> Result<()> {
 }
 
 /// A Service of a name that a cluster would need is somebody's: it stays as it is, and the resource says so.
-fn taken_name(stage: &Stage) -> Result<()> {
+pub(crate) fn taken_name(stage: &Stage) -> Result<()> {
     let bench = stage.bench;
     bench.kubectl(&["create", "service", "clusterip", "taken-client", "--tcp=80"])?;
     let selector = || anyhow::Ok(bench.api.get("services", "taken-client")?["spec"]["selector"].clone());
@@ -487,7 +433,7 @@ fn taken_name(stage: &Stage) -> Result<()> {
     )?;
     bench.wait("the taken name is told", STEP, || {
         let status = bench.api.get("kvorumclusters", "taken")?["status"].to_string();
-        Ok(status.contains("Service taken-client is there and was not made for this cluster"))
+        Ok(status.contains("Service taken-client already exists and does not belong to this cluster"))
     })?;
     bench.kubectl(&["delete", "kvorumcluster", "taken"])?;
     ensure!(selector()? == before, "the selector was {before}, and is {}", selector()?);
@@ -496,7 +442,7 @@ fn taken_name(stage: &Stage) -> Result<()> {
 }
 
 /// Nobody runs and every disk stays; woken, it is the same cluster with the same data.
-fn hibernate(stage: &Stage) -> Result<()> {
+pub(crate) fn hibernate(stage: &Stage) -> Result<()> {
     let (id, claims) =
         (stage.cluster()?["status"]["clusterId"].clone(), stage.objects("persistentvolumeclaims")?);
     stage.asleep(|| {
@@ -516,7 +462,7 @@ fn hibernate(stage: &Stage) -> Result<()> {
 
 /// With a larger size in the document the members' claims ask for more, and nobody is restarted for it. Comes late: no
 /// volume here is as large, so no new claim would get one.
-fn volumes_grow(stage: &Stage) -> Result<()> {
+pub(crate) fn volumes_grow(stage: &Stage) -> Result<()> {
     const SIZE: &str = "12Gi";
     held_by_a_quota(stage)?;
     let before = stage.lives()?;
@@ -555,7 +501,7 @@ fn held_by_a_quota(stage: &Stage) -> Result<()> {
 }
 
 /// The API server refuses to delete it, and says what would allow it.
-fn deletion_protected(stage: &Stage) -> Result<()> {
+pub(crate) fn deletion_protected(stage: &Stage) -> Result<()> {
     stage.patch(r#"{"spec": {"deletionProtection": true}}"#)?;
     let refused = stage.bench.kubectl(&["delete", "kvorumcluster", &stage.name, "--wait=false"]);
     let refusal = refused.err().map(|error| format!("{error:#}")).context("it was deleted")?;
@@ -565,7 +511,7 @@ fn deletion_protected(stage: &Stage) -> Result<()> {
 }
 
 /// Deleted with its disks retained and created again: the same cluster with the same data.
-fn delete_and_return(stage: &Stage) -> Result<()> {
+pub(crate) fn delete_and_return(stage: &Stage) -> Result<()> {
     let id = stage.cluster()?["status"]["clusterId"].clone();
     let claims = stage.objects("persistentvolumeclaims")?;
     delete(stage)?;
@@ -581,7 +527,7 @@ fn delete_and_return(stage: &Stage) -> Result<()> {
 }
 
 /// With retention Delete the disks go with the cluster.
-fn delete_for_good(stage: &Stage) -> Result<()> {
+pub(crate) fn delete_for_good(stage: &Stage) -> Result<()> {
     stage.patch(r#"{"spec": {"storage": {"retention": {"onDelete": "Delete"}}}}"#)?;
     stage.wait_ready(3)?;
     let members = stage.objects("pods")?;

@@ -1,0 +1,71 @@
+//! Installs the operator with its Helm chart: this checkout's, or release 0.1 from the Git history.
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::bench::{Bench, NAMESPACE, SYSTEM};
+
+/// The commit that `tests/tools/kvorum-0.1` builds.
+const RELEASE_0_1: &str = "6b891b0";
+
+/// Creates the namespace of the test clusters. It admits only restricted Pods.
+pub(crate) fn create_namespace(bench: &Bench) -> Result<()> {
+    let namespace = format!(
+        "{{apiVersion: v1, kind: Namespace, metadata: {{name: {NAMESPACE}, \
+         labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}"
+    );
+    bench.apply(&namespace).map(drop)
+}
+
+/// Loads the two image archives in `directory` into every node.
+pub(crate) fn load_images(bench: &Bench, directory: &Path) -> Result<()> {
+    let archives = ["kvorum.tar", "kvorum-operator.tar"].map(|file| directory.join(file));
+    bench.run(Command::new(bench.path("tests/kube/images.sh")).args(archives))?;
+    bench.say(format!("loaded the images in {}", directory.display()));
+    Ok(())
+}
+
+/// Installs or upgrades the operator and its CRD.
+pub(crate) fn install_chart(bench: &Bench, chart: &Path) -> Result<()> {
+    let install = ["upgrade", "--install", "kvorum-operator", &chart.to_string_lossy(), "--create-namespace"];
+    let options = ["--wait", "--timeout=2m", "--set=image.pullPolicy=Never,serverImage.pullPolicy=Never"];
+    bench.helm(&[&install[..], &options[..]].concat())?;
+    bench.say(format!("the operator runs in {SYSTEM}"));
+    Ok(())
+}
+
+/// Installs this checkout's operator. Also checks that the API server accepts install.yaml and the cluster chart.
+pub(crate) fn install_current(bench: &Bench) -> Result<()> {
+    bench.run(Command::new(bench.path("manifests/render.sh")).arg("--check"))?;
+    let [operator, cluster] =
+        ["charts/kvorum-operator", "charts/kvorum-cluster"].map(|chart| bench.path(chart));
+    let cluster = cluster.to_string_lossy();
+    bench.helm(&["lint", "--strict", &operator.to_string_lossy(), &cluster])?;
+    install_chart(bench, &operator)?;
+    let dry_run = ["apply", "--server-side", "--force-conflicts", "--dry-run=server", "--filename"];
+    bench.run(bench.tool("kubectl").args(dry_run).arg(bench.path("manifests/install.yaml")))?;
+    let manifest = bench.helm(&["template", "by-chart", &cluster, "--namespace", NAMESPACE])?;
+    bench.apply_dry(&manifest).map(drop)
+}
+
+/// Installs the 0.1 operator with the chart, the CRD and the image script of that release.
+pub(crate) fn install_0_1(bench: &Bench) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let source = directory.path();
+    let archive = source.join("source.tar");
+    let export = ["archive", RELEASE_0_1, "--output"];
+    bench.run(Command::new("git").current_dir(bench.path(".")).args(export).arg(&archive))?;
+    bench.run(Command::new("tar").current_dir(source).arg("-xf").arg(&archive))?;
+    for program in ["kvorum", "kvorumctl", "kvorum-operator"] {
+        symlink(bench.tool(&format!("{program}-0.1")).get_program(), source.join(program))?;
+    }
+    let images = source.join("images");
+    bench.run(
+        Command::new(source.join("manifests/images/build.sh")).arg(&images).env("KVORUM_BINARIES", source),
+    )?;
+    load_images(bench, &images)?;
+    install_chart(bench, &source.join("charts/kvorum-operator"))
+}

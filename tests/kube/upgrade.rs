@@ -1,0 +1,105 @@
+//! Upgrades a cluster that the 0.1 operator created, while clients write to it.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use kvorum::client::{Client, Timeouts};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+
+use crate::install::install_chart;
+use crate::operators;
+use crate::scenes::{STEP, Stage, condition, delete_pod};
+
+const OLD: &str = "0.1.0";
+const NEW: &str = env!("CARGO_PKG_VERSION");
+
+/// How long to wait for a restart or a level change that must not happen.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+
+pub(crate) fn from_0_1(stage: &Stage) -> Result<()> {
+    check_members(stage, OLD, None)?;
+    stage.check_progress()?;
+    let before = identities(stage)?;
+    upgrade_operator(stage)?;
+
+    stage.bench.say("upgrading the members with the feature level deferred");
+    roll_out(stage, NEW)?;
+    std::thread::sleep(SETTLE_TIME);
+    wait_for_level(stage, 0, "FeatureLevelDeferred")?;
+
+    stage.bench.say("rolling back to 0.1");
+    roll_out(stage, OLD)?;
+
+    stage.bench.say("upgrading again and raising the feature level");
+    roll_out(stage, NEW)?;
+    stage.patch(r#"{"spec": {"featureLevel": 1}}"#)?;
+    wait_for_level(stage, 1, "FeatureLevelCurrent")?;
+    stage.wait_ready(3)?;
+
+    // Replacing a member would hide that a release could not read the other's data.
+    let after = identities(stage)?;
+    ensure!(after == before, "the cluster or a member was replaced: {before:?} became {after:?}");
+    stage.check_progress()
+}
+
+/// `status.image` pins the members to 0.1, so the new operator must not restart them.
+fn upgrade_operator(stage: &Stage) -> Result<()> {
+    let (bench, before) = (stage.bench, stage.lives()?);
+    let old_holder = operators::holder(bench)?;
+    stage.unnoticed(|| {
+        install_chart(bench, &bench.path("charts/kvorum-operator"))?;
+        bench.wait("the new operator holds the Lease", STEP, || {
+            let holder = operators::holder(bench)?;
+            Ok(!holder.is_empty() && holder != old_holder)
+        })?;
+        std::thread::sleep(SETTLE_TIME);
+        stage.wait_ready(3)
+    })?;
+    let after = stage.lives()?;
+    ensure!(after == before, "the operator upgrade restarted members: {before:?} became {after:?}");
+    // A 0.1 member would not start if the new operator passed it a new flag.
+    delete_pod(stage)?;
+    bench.wait("all members still run 0.1", STEP, || check_members(stage, OLD, None).map(|()| true))?;
+    stage.check_progress()
+}
+
+/// Runs a rolling update to `version` at feature level 0.
+fn roll_out(stage: &Stage, version: &str) -> Result<()> {
+    stage.patch(&json!({"spec": {"image": format!("kvorum:{version}"), "featureLevel": 0}}).to_string())?;
+    stage.wait_ready(3)?;
+    check_members(stage, version, (version == NEW).then_some(0))?;
+    stage.check_progress()
+}
+
+fn wait_for_level(stage: &Stage, level: i64, reason: &str) -> Result<()> {
+    stage.bench.wait(&format!("the feature level is {level} ({reason})"), STEP * 3, || {
+        let cluster = stage.cluster()?;
+        let (actual, ready) = (&cluster["status"]["featureLevel"], condition(&cluster, "FeatureLevelReady"));
+        ensure!(*actual == level && ready["reason"] == reason, "status.featureLevel is {actual}: {ready}");
+        check_members(stage, NEW, Some(level)).map(|()| true)
+    })
+}
+
+/// Asks each member directly for its version and feature level. A 0.1 member reports no level.
+fn check_members(stage: &Stage, version: &str, level: Option<i64>) -> Result<()> {
+    let pods = stage.objects("pods")?;
+    ensure!(pods.len() == 3, "expected three Pods, found {:?}", pods.keys());
+    for member in pods.keys() {
+        let client = Client::connect([stage.address(member)?], Timeouts::default())?;
+        let response = Handle::current().block_on(client.http_get("/kvorum/state"))?;
+        let state: Value = serde_json::from_str(&response.text())?;
+        ensure!(
+            state["version"] == version && state["featureLevel"].as_i64() == level,
+            "expected {member} to run {version} at feature level {level:?}: {state}"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the member IDs and the cluster ID.
+fn identities(stage: &Stage) -> Result<Vec<Value>> {
+    let status = &stage.cluster()?["status"];
+    let members = status["members"].as_array().into_iter().flatten();
+    Ok(members.map(|member| &member["id"]).chain([&status["clusterId"]]).cloned().collect())
+}
