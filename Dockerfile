@@ -1,4 +1,4 @@
-# The two images, for people who have a container engine:
+# Builds the two images with a container engine:
 #   docker build --target kvorum -t kvorum:0.2.0 .
 #   docker build --target kvorum-operator -t kvorum-operator:0.2.0 .
 # `make images` builds the same without one.
@@ -6,12 +6,11 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-# An explicit target keeps the flag away from build scripts and macros, which can't be static.
+# .cargo/config.toml makes the programs static.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/target \
     host="$(rustc -vV | sed -n 's/^host: //p')" && \
-    RUSTFLAGS="-C target-feature=+crt-static" CARGO_TARGET_DIR=/target \
-      cargo build --release --locked --bins --target "$host" && \
+    CARGO_TARGET_DIR=/target cargo build --release --locked --bins --target "$host" && \
     mkdir -p /server/usr/local/bin /operator/usr/local/bin /base/etc/ssl/certs /base/tmp /base/var/lib/kvorum && \
     cp "/target/$host/release/kvorum" "/target/$host/release/kvorumctl" /server/usr/local/bin/ && \
     cp "/target/$host/release/kvorum-operator" /operator/usr/local/bin/ && \

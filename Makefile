@@ -1,96 +1,142 @@
-# Everything a person or CI runs. `make help` lists the targets.
+# `make help` lists the targets.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-# One profile for tests, images, demo and benchmarks: what is tested and measured is what is shipped.
-PROFILE ?= release
-# Asked when it is first needed, for that installs Rust where there is none.
+# Expanded on first use, because rust.sh installs Rust if it is missing.
 HOST     = $(eval HOST := $$(or $$(shell tests/tools/rust.sh),$$(error Rust could not be installed)))$(HOST)
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
 CARGO_TARGET_DIR ?= target
-# Static binaries: the images hold nothing else. An explicit target keeps the flag off proc macros.
-STATIC   = target.$(HOST).rustflags=["-C","target-feature=+crt-static"]
-BUILD    = --profile $(PROFILE) --target $(HOST) --config '$(STATIC)'
-# Unit tests run for two minutes or three, and would take ten more to build if they were optimized in full.
-UNIT     = $(BUILD) --config profile.release.package.kvorum.opt-level=1 --lib
-BIN      = $(CARGO_TARGET_DIR)/$(HOST)/$(subst dev,debug,$(PROFILE))
+
+# Each target has a default Cargo profile. PROFILE=name overrides it.
+profile  = $(or $(PROFILE),dev)
+build images bench figures explore: profile = $(or $(PROFILE),release)
+
+BUILD    = --profile $(profile) --target $(HOST)
+BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
+# There are no examples. The flag makes Cargo resolve features as for `cargo test`, so the two share one build.
+PROGRAMS = cargo build $(BUILD) --bins $(if $(filter dev,$(profile)),--examples)
 IMAGES  := $(abspath $(CARGO_TARGET_DIR))/images
-TOOLS   := $(or $(KVORUM_TOOLS_BIN),$(HOME)/.cache/kvorum-tools/bin)
+# Kept apart from IMAGES, so that a test never replaces the release images.
+TEST_IMAGES = $(BIN)/test-images
+TOOLS   := $(or $(KVORUM_TOOLS_BIN),$(or $(KVORUM_TOOLS),$(HOME)/.cache/kvorum-tools)/bin)
+export KVORUM_TOOLS_BIN := $(TOOLS)
 SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/images/*.sh)
 
-.PHONY: help build demo test test-differential explore mutants verify fix generate images bench figures kube-up kube-down kube-programs test-kube tools
+# The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
+# src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
+KUBE_PARTS    := kube-nodes kube-outages kube-recovery kube-upgrade
+EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
+                 explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
+LONG_PARTS    := upgrade differential $(KUBE_PARTS) $(EXPLORE_PARTS)
+UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
+
+SHARD ?= 0/200
+
+.PHONY: help build demo test test-long test-differential explore mutants verify fix generate images bench figures \
+        kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
+.NOTPARALLEL:
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 24
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 26
+	@printf '\nPROFILE=dev or PROFILE=release overrides the Cargo profile of a target.\n'
+	@echo 'Parts of test-long: $(LONG_PARTS)' | fold -s -w 110
 
-build: ## build the three programs
-	cargo build $(BUILD) --bins
+build: ## build the three programs (release profile)
+	$(PROGRAMS)
 
-demo: build ## three members on this machine, run by the operator; edit replicas and watch
+demo: ## run the operator and a three-member cluster on this machine
+	$(PROGRAMS)
 	$(BIN)/kvorum-operator local -f manifests/samples/three-members.yaml --server-binary $(BIN)/kvorum
 
-test: tools ## every test that needs neither root nor Kubernetes
-	cargo test $(UNIT)
-	cargo test $(BUILD) --test tidy --test it --test ctl --test differential
+test: tools ## run the unit and integration tests
+	cargo test $(BUILD)
 
-test-differential: tools ## requests by a new seed to us and to real etcd 3.7.3, five minutes long
+test-long: ## run the long tests, or one part with PART=name (kube-* parts need root)
+	$(if $(UNKNOWN_PARTS),$(error unknown PART '$(UNKNOWN_PARTS)': use one of $(LONG_PARTS)))
+	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(or $(PART),$(LONG_PARTS)))
+
+long-upgrade: tools
+	tests/tools/install.sh kvorum-0.1
+	cargo test $(BUILD) --test upgrade
+
+long-differential: test-differential
+
+$(addprefix long-,$(KUBE_PARTS)): long-kube-%:
+	@$(MAKE) test-kube SCENARIOS=$*
+
+$(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
+	@$(MAKE) explore FILTER=$(subst -,_,$*)::
+
+test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 cargo test $(BUILD) --test differential
 
-explore: ## the planner in every order of faults, edits and races, lost majorities included; takes long
-	cargo test $(BUILD) --lib explore::all_of_it -- --ignored --nocapture
+# One test at a time, because each one uses all cores.
+explore: ## model-check the planner with large bounds (all explore-* parts; over an hour)
+	cargo test $(BUILD) -p kvorum-planner --lib explore::long::$(FILTER) -- --ignored --nocapture --test-threads 1
 
-mutants: ## does a test notice when the planner is broken? one way of it after the other
-	tests/mutants/planner.sh
+mutants: ## run cargo-mutants on the planner for up to 15 minutes; SHARD=k/n selects the mutants
+	$(if $(HOST),tests/tools/install.sh mutants)
+	PATH="$(TOOLS):$$PATH" tests/mutants/planner.sh $(SHARD) $(abspath $(CARGO_TARGET_DIR))
 
-verify: ## read-only checks: format, lints, documents, licenses
+verify: ## check formatting, lints, doc comments, licenses and dependencies
 	$(if $(HOST),tests/tools/install.sh lint)
-	cargo fmt --check
-	cargo clippy --all-targets --locked -- -D warnings
-# Not among all targets, since it is no part of a plain cargo test.
-	cargo clippy --test kube --locked -- -D warnings
-	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet
+	cargo fmt --all --check
 	$(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR $(SCRIPTS)
-	PATH=$(TOOLS):$$PATH cargo deny --log-level error check licenses bans sources
-	tests/mutants/planner.sh --places
+	tests/tidy/dependencies.sh
+	$(TOOLS)/cargo-deny --workspace --log-level error check licenses bans sources
+	cargo clippy --all-targets --locked -- -D warnings
+# --all-targets omits the tests with `test = false`. Only those are compiled here.
+	cargo clippy --test '*' --locked -- -D warnings
+	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet
 
-fix: generate ## format, mend lints, rewrite what is generated
+fix: generate ## format the code, apply lint fixes and update generated files
 	cargo clippy --fix --allow-dirty --allow-staged --all-targets
-	cargo clippy --fix --allow-dirty --allow-staged --test kube
-	cargo fmt
+	cargo clippy --fix --allow-dirty --allow-staged --test '*'
+	cargo fmt --all
 
-generate: build ## rewrite CRDs, the chart's copy, install.yaml, the table of flags, the model's runs
+generate: ## update the CRD, install.yaml, the generated docs and the planner traces
+	tests/tools/install.sh helm
+	$(PROGRAMS)
 	$(BIN)/kvorum-operator crds > crds/kvorum.dev_kvorumclusters.yaml
 	manifests/render.sh
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy generated
-	KVORUM_UPDATE=1 cargo test $(UNIT) traces
+	KVORUM_UPDATE=1 cargo test $(BUILD) --lib plan::tests::traces
 
-images: build ## the two images as docker archives, without an engine or a registry
+images: build ## build the two images as Docker archives, without a container engine
 	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(IMAGES)
 
-bench: build tools ## three members of ours and three of etcd in alternation; writes docs/benchmarks.md
+bench: build tools ## benchmark the server against etcd and update docs/benchmarks.md
 	$(BIN)/kvorumctl bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd --out docs/benchmarks.md
 
-kube-up: ## a real Kubernetes with three nodes on this machine (root)
+kube-up: ## start a three-node test Kubernetes on this machine (needs root)
 	tests/kube/up.sh --check
 	tests/tools/install.sh all
 	tests/kube/up.sh
 
-kube-down: ## remove every trace of it
+kube-down: ## stop the test Kubernetes and delete its state
 	tests/kube/down.sh
 
-# The programs that tests are built with, so that CI compiles nothing twice.
+# A recipe rather than a prerequisite, because its callers use different profiles.
+define prepare-kube
+tests/kube/up.sh --check
+tests/tools/install.sh all
+cargo test $(BUILD) --no-run --test kube
+KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
+endef
+
 kube-programs:
-	tests/kube/up.sh --check
-	tests/tools/install.sh all
-	cargo test $(BUILD) --no-run --test kube
-	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(IMAGES)
+	$(prepare-kube)
 
-test-kube: kube-programs ## the whole story on that Kubernetes (root)
-	KVORUM_IMAGES=$(IMAGES) cargo test $(BUILD) --test kube
+test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)
+	$(prepare-kube)
+	$(if $(filter upgrade,$(SCENARIOS)),tests/tools/install.sh kvorum-0.1)
+	KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
 
-figures: kube-programs ## how long the operator takes on that Kubernetes (root); writes docs/figures.md
-	KVORUM_KUBE_VOLUMES=60 KVORUM_FIGURES=docs/figures.md KVORUM_IMAGES=$(IMAGES) cargo test $(BUILD) --test kube -- figures crowd
+figures: ## benchmark the operator on Kubernetes and update docs/benchmarks.md (needs root)
+	$(prepare-kube)
+	KVORUM_KUBE_VOLUMES=60 KVORUM_FIGURES=docs/benchmarks.md KVORUM_IMAGES=$(TEST_IMAGES) \
+	  cargo test $(BUILD) --test kube -- figures crowd
 
-tools: ## real etcd, etcdctl and etcdutl, the yardstick of the tests
+tools: ## install the etcd programs that the tests compare Kvorum with
 	tests/tools/install.sh etcd

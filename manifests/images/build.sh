@@ -5,7 +5,7 @@
 # Both are docker archives: "docker load -i" and "ctr images import" take them.
 #
 # KVORUM_BINARIES   folder of statically linked programs to pack, instead of building them
-# KVORUM_TAG        tag of both images (default: the package's version)
+# KVORUM_TAG        tag of both images (default: the workspace version)
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -49,12 +49,11 @@ END
   echo "$folder/kvorum-operator.tar"
 }
 
-# An explicit target keeps the flag away from build scripts and macros, which can't be static.
+# .cargo/config.toml makes the programs static.
 build() {
   local host
   host=$(rustc -vV | sed -n 's/^host: //p')
-  (cd "$root" && RUSTFLAGS="-C target-feature=+crt-static" \
-    cargo build --release --locked --bins --target "$host" >&2)
+  (cd "$root" && cargo build --release --locked --bins --target "$host" >&2)
   echo "${CARGO_TARGET_DIR:-$root/target}/$host/release"
 }
 
@@ -73,7 +72,7 @@ lay_base() {
 install_program() {
   [[ -x $1 ]] || fail "no program $1"
   ! readelf --program-headers "$1" | grep -q INTERP ||
-    fail "$1 is not statically linked: build it with -C target-feature=+crt-static and --target"
+    fail "$1 is not statically linked: unset RUSTFLAGS, which overrides .cargo/config.toml, and rebuild it"
   install -m 755 "$1" "$2/usr/local/bin/"
   strip --strip-debug "$2/usr/local/bin/${1##*/}"
 }

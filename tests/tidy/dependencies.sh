@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Checks the dependency graph without compiling anything. Part of `make verify`.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+fail() {
+  echo "dependencies.sh: $*" >&2
+  exit 1
+}
+
+# Lists the crates in a build with only the given feature of the root package.
+crates() {
+  cargo tree --locked -p kvorum --no-default-features --features "$1" --edges normal,build --prefix none | sort -u
+}
+
+server=$(crates server)
+operator=$(crates operator)
+
+if grep -E '^(kube|k8s-openapi)[ -]' <<<"$server"; then
+  fail "the server must not depend on the crates above; 'cargo tree --invert CRATE' shows the path"
+fi
+if grep -E '^openraft[ -]' <<<"$operator"; then
+  fail "the operator must not depend on openraft; 'cargo tree --invert openraft' shows the path"
+fi
+# If openraft needs a newer version than the stub has, Cargo drops the patch with only a warning.
+grep -q '^base2histogram .*/src/server/raft/base2histogram)' <<<"$server" ||
+  fail "the base2histogram patch is not in use; give src/server/raft/base2histogram the version that openraft needs"
