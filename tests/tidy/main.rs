@@ -1,7 +1,7 @@
-//! The house keeps itself tidy: what each room must not hold, which way the arrows point, and that
-//! generated files are fresh. ARCHITECTURE.md tells the rules; this is where they are checked.
+//! Checks of the repository itself: architecture rules that Cargo cannot enforce, generated files and docs.
 
 mod architecture;
 mod generated;
+mod long_tests;
 mod pages;
 mod source;

@@ -5,11 +5,17 @@ use std::path::{Path, PathBuf};
 
 /// One file under src, with its test code cut off.
 pub(crate) struct Source {
-    /// Such as `mvcc/store.rs`.
+    /// Such as `server/state/mvcc/store.rs`.
     pub(crate) path: String,
     pub(crate) text: String,
     /// Lines of code, comments blanked, numbered as in the file.
     pub(crate) code: Vec<String>,
+}
+
+impl Source {
+    pub(crate) fn new(path: String, text: String) -> Source {
+        Source { path, code: code_lines(&text), text }
+    }
 }
 
 pub(crate) fn root() -> PathBuf {
@@ -25,8 +31,8 @@ pub(crate) fn all() -> Vec<Source> {
     paths.iter().filter_map(|path| read(&src, path)).collect()
 }
 
-fn collect(folder: &Path, paths: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("src is readable") {
+fn collect(directory: &Path, paths: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).expect("src is readable") {
         let path = entry.expect("src is readable").path();
         if path.is_dir() {
             collect(&path, paths);
@@ -44,15 +50,14 @@ fn read(src: &Path, path: &Path) -> Option<Source> {
     if is_test || declared_for_tests(path) {
         return None;
     }
-    let code = code_lines(&text);
-    Some(Source { path: relative, text, code })
+    Some(Source::new(relative, text))
 }
 
-/// Whether the folder's mod.rs declares this file under `#[cfg(test)]`.
+/// Whether the parent module declares this file under `#[cfg(test)]`.
 fn declared_for_tests(path: &Path) -> bool {
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let parent = path.parent().unwrap_or(path);
-    let owners = [parent.join("mod.rs"), parent.with_extension("rs")];
+    let owners = [parent.join("lib.rs"), parent.join("mod.rs"), parent.with_extension("rs")];
     owners.iter().filter_map(|owner| fs::read_to_string(owner).ok()).any(|text| {
         let declaration =
             [format!("mod {name};"), format!("pub(crate) mod {name};"), format!("pub(super) mod {name};")];
@@ -66,7 +71,7 @@ fn code_lines(text: &str) -> Vec<String> {
     let lines: Vec<&str> = text.lines().collect();
     let end = lines
         .windows(2)
-        .position(|pair| pair[0] == "#[cfg(test)]" && pair[1].starts_with("mod ") && pair[1].ends_with('{'))
+        .position(|pair| pair[0] == "#[cfg(test)]" && pair[1].contains("mod ") && pair[1].ends_with('{'))
         .unwrap_or(lines.len());
     lines[..end].iter().map(|line| blank(line)).collect()
 }
