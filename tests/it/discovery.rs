@@ -199,7 +199,7 @@ fn the_service_and_a_registered_member_may_crash_before_all_have_come() {
         members[0].start();
         members[1].start();
         for member in &members[..2] {
-            let reason = says(member, "starting", "until 3 members are registered; 2 are").await;
+            let reason = says(member, "starting", "2 of 3 members are registered").await;
             bench.note(&reason);
         }
         // Whoever asks for a cluster of this size twice gets it: the disk knows that it is registered.
@@ -207,7 +207,7 @@ fn the_service_and_a_registered_member_may_crash_before_all_have_come() {
         service.kill();
         service.start().await;
         members[0].start();
-        says(&members[0], "starting", "until 3 members are registered; 2 are").await;
+        says(&members[0], "starting", "2 of 3 members are registered").await;
         members[2].start();
         serve(&mut members).await;
         // The token is not looked at any more.
@@ -231,7 +231,7 @@ fn a_service_that_forgets_everybody_is_told_again_by_those_who_know_each_other()
         let mut members = strangers(bench, &bench.server, &addresses, 0..3, &url);
         for at in [0, 1] {
             members[at].start();
-            says(&members[at], "starting", &format!("until 3 members are registered; {} are", at + 1)).await;
+            says(&members[at], "starting", &format!("{} of 3 members are registered", at + 1)).await;
         }
         members[1].kill();
         members[2].start();
@@ -368,7 +368,7 @@ fn what_no_waiting_mends_is_final_and_said_once() {
         with_one_name[1].flags.retain(|flag| !flag.starts_with("--name"));
         with_one_name[1].flags.extend(["--name=infra4".to_owned(), "--data-dir=infra5.etcd".to_owned()]);
         with_one_name[0].start();
-        says(&with_one_name[0], "starting", "1 are").await;
+        says(&with_one_name[0], "starting", ": 1 of ").await;
         gives_up(&mut with_one_name[1], "(discovery: found duplicate name)").await;
         assert_eq!(with_one_name[0].end().await.code(), Some(1));
     });

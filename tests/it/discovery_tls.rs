@@ -130,7 +130,7 @@ fn an_etcd_that_asks_for_certificates_and_a_user_lets_in_real_etcd_and_ours() {
 
         let mut members = strangers(bench, &bench.server, 2, &flags("ours"));
         members[0].start();
-        says(&members[0], "starting", "until 2 members are registered; 1 are").await;
+        says(&members[0], "starting", "1 of 2 members are registered").await;
         // Its user's token is forgotten meanwhile, and it asks for another.
         tokio::time::sleep(3 * TOKEN_LIVES).await;
         members[1].start();

@@ -109,10 +109,10 @@ fn a_registered_member_may_restart_and_what_no_waiting_mends_is_final() {
         // A Kvorum knows no users, and takes this one for anybody.
         members[0].flags.push("--discovery-user=members:secret".to_owned());
         members[0].start();
-        says(&members[0], "starting", "until 2 members are registered; 1 are").await;
+        says(&members[0], "starting", "1 of 2 members are registered").await;
         members[0].kill();
         members[0].start();
-        says(&members[0], "starting", "until 2 members are registered; 1 are").await;
+        says(&members[0], "starting", "1 of 2 members are registered").await;
         found(&mut members[1..2]).await;
         gives_up(&mut members[2], "(discovery: cluster is full)").await;
         members[0].kill();
