@@ -258,7 +258,7 @@ fn wrong_documents_are_told_and_leave_the_cluster_alone() {
             ),
             (
                 "{replicas: 3, storage: {className: slow}}",
-                "spec.storage.className is slow: it cannot change after creation; put back fast",
+                "spec.storage.className is slow: the field is immutable; revert it to fast",
             ),
             ("[3", "the manifest is not valid YAML"),
         ];
