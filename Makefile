@@ -25,10 +25,10 @@ SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh man
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
-KUBE_PARTS    := kube-nodes kube-outages kube-recovery kube-upgrade
+KUBE_PARTS    := kube-mistakes kube-nodes kube-outages kube-recovery kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
-LONG_PARTS    := upgrade differential $(KUBE_PARTS) $(EXPLORE_PARTS)
+LONG_PARTS    := upgrade differential availability faults $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
@@ -62,6 +62,14 @@ long-upgrade: tools
 
 long-differential: test-differential
 
+long-availability:
+	tests/tools/install.sh faults
+	cargo test $(BUILD) --test faults -- availability::
+
+long-faults:
+	tests/tools/install.sh faults
+	cargo test $(BUILD) --test faults -- --skip availability::
+
 $(addprefix long-,$(KUBE_PARTS)): long-kube-%:
 	@$(MAKE) test-kube SCENARIOS=$*
 
@@ -83,6 +91,7 @@ verify: ## check formatting, lints, doc comments, licenses and dependencies
 	$(if $(HOST),tests/tools/install.sh lint)
 	cargo fmt --all --check
 	$(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR $(SCRIPTS)
+	tests/tidy/go.sh
 	tests/tidy/dependencies.sh
 	$(TOOLS)/cargo-deny --workspace --log-level error check licenses bans sources
 	cargo clippy --all-targets --locked -- -D warnings

@@ -126,6 +126,10 @@ impl Drop for Bench {
         if !std::thread::panicking() {
             return;
         }
+        if std::env::var_os("KVORUM_TEST_KEEP").is_some() {
+            self.folder.disable_cleanup(true);
+            self.note(&format!("logs and data are kept in {}", self.folder().display()));
+        }
         let Ok(logs) = self.logs.0.lock() else { return };
         for path in logs.iter() {
             let text = read_log(path);

@@ -131,7 +131,7 @@ impl Member {
         clocks::turn(&self.running().folder(), ahead).expect("its clock can be turned")
     }
 
-    fn running(&self) -> &Process {
+    pub(crate) fn running(&self) -> &Process {
         self.process.as_ref().expect("the member runs")
     }
 

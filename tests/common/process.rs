@@ -52,9 +52,13 @@ impl Process {
         kill_process(pid, signal).unwrap_or_else(|error| panic!("send {signal:?} to {pid:?}: {error}"));
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Its folder in `/proc`.
     pub(crate) fn folder(&self) -> PathBuf {
-        format!("/proc/{}", self.child.id()).into()
+        format!("/proc/{}", self.pid()).into()
     }
 
     /// How it ended, if it has.

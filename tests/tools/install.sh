@@ -7,6 +7,8 @@
 #   install.sh helm         helm and CoreDNS only
 #   install.sh lint         shellcheck and cargo-deny
 #   install.sh mutants      cargo-mutants
+#   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
+#   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.1   the programs of Kvorum 0.1, for the upgrade tests
 #
 # The last line of output is the directory that holds the programs. Each directory
@@ -21,8 +23,8 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | all | helm | lint | mutants | kvorum-0.1) ;;
-    *) fail "unknown tool set '$wanted': use etcd, kube, all, helm, lint, mutants or kvorum-0.1" ;;
+    etcd | kube | all | helm | lint | mutants | faults | go | kvorum-0.1) ;;
+    *) fail "unknown tool set '$wanted': use etcd, kube, all, helm, lint, mutants, faults, go or kvorum-0.1" ;;
   esac
 
   mkdir -p "$cache/bin"
@@ -36,6 +38,8 @@ main() {
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
   case $wanted in
     helm) install_parts addons ;;
+    faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
+    go) need_go; echo "$(go env GOROOT)/bin"; return ;;
     lint | mutants | kvorum-0.1) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"

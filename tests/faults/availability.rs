@@ -1,0 +1,315 @@
+//! A connected majority keeps serving through slow and partial failures. Member 0 is the initial leader.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use rustix::process::Signal;
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use crate::common::address::Address;
+use crate::common::bench::{Bench, Turn, story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::{Member, PATIENCE};
+use crate::common::process::{Process, read_log};
+use crate::common::tools::tool;
+use crate::common::wait::{holds, until};
+use crate::disk::{HUNG, SlowDisk};
+use crate::network::LinkFault;
+use crate::testbed::{Testbed, launch};
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Runs a case, then checks that every member recovers and that the history is correct.
+fn run(plan: Plan, case: impl AsyncFnOnce(&mut Testbed<'_>)) {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut testbed = Testbed::new(bench, plan).await;
+        testbed.expect_write_on_every_member().await;
+        testbed.sort_leader_first().await;
+        case(&mut testbed).await;
+        testbed.verify().await;
+    });
+}
+
+/// Runs each case with two sets of timing flags, which exposes timeouts that do not scale with them.
+macro_rules! delay_cases {
+    ($($case:ident),*) => {$(
+        mod $case {
+            use super::{Plan, run};
+
+            #[test]
+            fn default_timing() {
+                run(Plan::default(), super::$case);
+            }
+
+            #[test]
+            fn doubled_timing() {
+                let plan = Plan::default();
+                run(Plan { heartbeat: 2 * plan.heartbeat, election: 2 * plan.election, ..plan }, super::$case);
+            }
+        }
+    )*};
+}
+
+delay_cases!(slow_disk_election, slow_link_election, slow_leader_links);
+
+/// The longest sync or round trip that a cluster must tolerate.
+fn max_delay(testbed: &Testbed<'_>) -> Duration {
+    testbed.election_timeout() * 45 / 100
+}
+
+/// Asserts that each of `members` serves a write and a linearizable read at the first attempt.
+async fn assert_serving(testbed: &Testbed<'_>, members: &[usize]) {
+    join_all(members.iter().map(async |&index| {
+        let (client, name) = (testbed.client(index, 4), &testbed.cluster.members[index].name);
+        client.put(0).await.unwrap_or_else(|error| panic!("put on {name}: {error}"));
+        client.get(0).await.unwrap_or_else(|error| panic!("get on {name}: {error}"));
+    }))
+    .await;
+}
+
+async fn assert_leader_unchanged(testbed: &mut Testbed<'_>) {
+    assert_eq!(testbed.cluster.leadership().await.leader, 0, "the leader changed");
+}
+
+async fn assert_failover(testbed: &mut Testbed<'_>) {
+    assert_leader_unchanged(testbed).await;
+    testbed.kill(0).await;
+    testbed.expect_writes_for(&[1, 2], 3 * testbed.election_timeout()).await;
+    testbed.start(0).await;
+}
+
+async fn slow_disk_election(testbed: &mut Testbed<'_>) {
+    let followers = testbed.cluster.members[1..].iter();
+    let disks =
+        join_all(followers.map(|member| SlowDisk::attach(testbed.bench, member, max_delay(testbed)))).await;
+    assert_serving(testbed, &[0, 1, 2]).await;
+    join_all(disks.iter().map(SlowDisk::wait_for_sync)).await;
+    assert_failover(testbed).await;
+}
+
+async fn slow_link_election(testbed: &mut Testbed<'_>) {
+    for (one, other) in [(0, 1), (0, 2), (1, 2)] {
+        testbed.inject_both_ways(one, other, LinkFault::Delay(max_delay(testbed) / 2));
+    }
+    let started = Instant::now();
+    assert_serving(testbed, &[0, 1, 2]).await;
+    assert!(started.elapsed() >= max_delay(testbed), "peer traffic bypassed the proxy");
+    assert_failover(testbed).await;
+}
+
+async fn slow_leader_links(testbed: &mut Testbed<'_>) {
+    for follower in [1, 2] {
+        testbed.inject_both_ways(0, follower, LinkFault::Delay(max_delay(testbed) / 2));
+    }
+    // While the cluster is idle, only heartbeats confirm the leader.
+    sleep(4 * testbed.election_timeout()).await;
+    for _ in 0..3 {
+        assert_serving(testbed, &[0, 1, 2]).await;
+    }
+    assert_leader_unchanged(testbed).await;
+}
+
+/// The leader has no quorum, but still reaches member 2, whose vote members 3 and 4 need.
+fn partial_partition(fault: LinkFault) {
+    run(Plan { members: 5, ..Plan::default() }, async |testbed| {
+        testbed.kill(1).await;
+        assert_leader_unchanged(testbed).await;
+        testbed.inject_both_ways(0, 3, fault);
+        testbed.inject_both_ways(0, 4, fault);
+        testbed.expect_writes_for(&[2, 3, 4], 8 * testbed.election_timeout()).await;
+        assert_serving(testbed, &[2, 3, 4]).await;
+        testbed.start(1).await;
+    });
+}
+
+#[test]
+fn partial_partition_with_dropped_packets() {
+    partial_partition(LinkFault::Drop);
+}
+
+#[test]
+fn partial_partition_with_rejected_connections() {
+    partial_partition(LinkFault::Reject);
+}
+
+#[test]
+fn rolled_back_follower_catches_up() {
+    run(Plan::default(), async |testbed| {
+        let (data, backup) =
+            (testbed.cluster.members[1].data_dir.clone(), testbed.bench.folder().join("backup"));
+        testbed.kill(1).await;
+        assert!(Command::new("cp").arg("-a").args([&data, &backup]).status().expect("run cp").success());
+        testbed.start(1).await;
+        for _ in 0..30 {
+            testbed.expect_write(&[1]).await;
+        }
+        testbed.kill(1).await;
+        testbed.cluster.members[1].wipe();
+        fs::rename(backup, data).expect("restore the backup");
+        // A new leader would not know how much of the log the follower had acknowledged.
+        assert_leader_unchanged(testbed).await;
+        testbed.start(1).await;
+        testbed.expect_write(&[1]).await;
+        join_all(testbed.cluster.members.iter().map(assert_idle)).await;
+    });
+}
+
+/// Asserts that a member is not in a busy loop.
+async fn assert_idle(member: &Member) {
+    const SECONDS: u64 = 3;
+    let cpu_ticks = || -> u64 {
+        let stat = read_log(&member.running().folder().join("stat"));
+        let (_, fields) = stat.rsplit_once(')').expect("the process exists");
+        // utime and stime in proc_pid_stat(5).
+        fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
+    };
+    let before = cpu_ticks();
+    sleep(Duration::from_secs(SECONDS)).await;
+    let percent = 100 * (cpu_ticks() - before) / (SECONDS * rustix::param::clock_ticks_per_second());
+    assert!(percent < 6, "{} uses {percent}% of a core without any requests", member.name);
+}
+
+#[test]
+fn hung_sync_on_a_follower_fails_no_request_on_the_others() {
+    run(Plan::default(), async |testbed| {
+        let disk = SlowDisk::attach(testbed.bench, &testbed.cluster.members[1], HUNG).await;
+        for _ in 0..40 {
+            assert_serving(testbed, &[0, 2]).await;
+            sleep(testbed.election_timeout() / 4).await;
+        }
+        disk.wait_for_sync().await;
+        drop(disk);
+        assert_leader_unchanged(testbed).await;
+    });
+}
+
+#[test]
+fn hung_sync_on_the_leader_transfers_leadership() {
+    run(Plan::default(), async |testbed| {
+        let (before, election) = (testbed.cluster.leadership().await, testbed.election_timeout());
+        let started = Instant::now();
+        let disk = SlowDisk::attach(testbed.bench, &testbed.cluster.members[0], HUNG).await;
+        let transfer = async {
+            disk.wait_for_sync().await;
+            until("a new leader", 8 * election, async || {
+                sleep(election / 10).await;
+                let status = testbed.cluster.members[1].status().await.map_err(|error| error.to_string())?;
+                holds(![0, before.id.0].contains(&status.leader), status)
+            })
+            .await;
+            started.elapsed()
+        };
+        let (elapsed, ()) = tokio::join!(transfer, testbed.expect_writes_for(&[1, 2], 10 * election));
+        testbed.bench.note(&format!("new leader after {elapsed:.1?}"));
+        assert!(elapsed >= 5 * election, "the leader stepped down after only {elapsed:?}");
+        assert_serving(testbed, &[1, 2]).await;
+    });
+}
+
+fn return_at_new_address(update_member_list: bool) {
+    let address = Address::claim();
+    run(Plan::default(), async |testbed| {
+        let id = testbed.cluster.members[1].id().await;
+        testbed.kill(1).await;
+        if update_member_list {
+            let client = testbed.cluster.members[0].client();
+            client.update_member(id, &[address.peer_url()], None).await.expect("update the peer URL");
+        }
+        testbed.expect_write(&[0]).await;
+        let member = &mut testbed.cluster.members[1];
+        for flag in &mut member.flags {
+            *flag = flag.replace(&member.peer_url, &address.peer_url());
+        }
+        member.peer_url = address.peer_url();
+        testbed.start(1).await;
+        testbed.expect_write(&[1]).await;
+        // The next election needs the member that moved.
+        assert_failover(testbed).await;
+    });
+}
+
+#[test]
+fn member_returns_at_a_new_peer_address_after_member_update() {
+    return_at_new_address(true);
+}
+
+#[test]
+fn member_returns_at_a_new_peer_address_without_member_update() {
+    return_at_new_address(false);
+}
+
+#[test]
+fn unready_member_fails_no_write() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan::default()).await;
+        let follower = (cluster.leadership().await.leader + 1) % 3;
+        let member = &mut cluster.members[follower];
+        member.stop().await;
+        member.wipe();
+        member.start();
+        // The operator needs this endpoint even if the member serves no gRPC.
+        until("/kvorum/state to respond", PATIENCE, async || member.state().await).await;
+        let writers = GoWriters::start(bench, &cluster, 1).await;
+        sleep(Duration::from_secs(8)).await;
+        writers.assert_no_errors(bench).await;
+        let health = cluster.members[follower].client().ready().await.expect("the member serves HTTP");
+        assert!(!health.healthy, "the member with the empty data directory is ready");
+    });
+}
+
+#[test]
+fn graceful_stop_fails_no_write() {
+    story(Turn::Alone, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan::default()).await;
+        let writers = GoWriters::start(bench, &cluster, 16).await;
+        for _ in 0..3 {
+            // gRPC reconnects to the restarted member after a backoff.
+            sleep(Duration::from_secs(3)).await;
+            let follower = (cluster.leadership().await.leader + 1) % 3;
+            cluster.members[follower].stop().await;
+            cluster.start().await;
+        }
+        writers.assert_no_errors(bench).await;
+    });
+}
+
+/// Writers that use etcd's Go client, whose load balancing and retry rules decide which errors a user sees.
+struct GoWriters {
+    process: Process,
+    log: PathBuf,
+}
+
+impl GoWriters {
+    async fn start(bench: &Bench, cluster: &Cluster, count: usize) -> GoWriters {
+        let mut arguments = vec![format!("-concurrency={count}")];
+        arguments.extend(cluster.members.iter().map(|member| member.client_url.clone()));
+        let launch = launch(bench, tool("clientv3-writer"), arguments);
+        let process = Process::start(&launch);
+        until("the writers to start", PATIENCE, async || {
+            let output = read_log(&launch.log);
+            holds(output.starts_with("started"), output)
+        })
+        .await;
+        GoWriters { process, log: launch.log }
+    }
+
+    async fn assert_no_errors(mut self, bench: &Bench) {
+        #[derive(Debug, Deserialize)]
+        struct Report {
+            succeeded: u64,
+            errors: BTreeMap<String, u64>,
+        }
+        self.process.signal(Signal::TERM);
+        assert!(self.process.end(PATIENCE).await.success(), "clientv3-writer failed");
+        let output = read_log(&self.log);
+        let report: Report =
+            serde_json::from_str(output.lines().last().unwrap_or_default()).expect("a JSON report");
+        assert!(report.succeeded > 0 && report.errors.is_empty(), "{report:?}");
+        bench.note(&format!("{} writes succeeded", report.succeeded));
+    }
+}

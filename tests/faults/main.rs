@@ -1,0 +1,17 @@
+//! Fault injection on real server processes.
+//!
+//! `make test-long PART=availability` runs [`availability`], which has one test for each known failure mode.
+//! `make test-long PART=faults` runs [`seeded`], which combines faults at random, and the tests of its checkers.
+
+#[path = "../common/mod.rs"]
+#[expect(dead_code, reason = "shared with the other test binaries")]
+mod common;
+
+mod availability;
+mod disk;
+mod history;
+mod network;
+mod schedule;
+mod seeded;
+mod testbed;
+mod workload;

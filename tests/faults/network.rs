@@ -1,0 +1,164 @@
+//! A TCP proxy in front of each peer port that delays or blocks traffic, separately for each direction.
+//!
+//! The proxy identifies the dialing member by the process that owns the socket. It does not parse the traffic,
+//! so it also works for etcd.
+
+use std::collections::HashMap;
+use std::net::{SocketAddr, SocketAddrV4};
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+
+/// What happens to the traffic from one member to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LinkFault {
+    /// One-way latency.
+    Delay(Duration),
+    /// Silent packet loss. As with TCP retransmission, the bytes arrive after the link heals.
+    Drop,
+    /// Connections are closed when they are used.
+    Reject,
+}
+
+/// The names of the sender and the receiver.
+type Link = (String, String);
+
+#[derive(Default)]
+struct State {
+    faults: HashMap<Link, LinkFault>,
+    /// Each member's directory in `/proc`.
+    processes: HashMap<String, PathBuf>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Network(watch::Sender<State>);
+
+impl Network {
+    pub(crate) fn inject(&self, from: &str, to: &str, fault: LinkFault) {
+        self.0.send_modify(|state| {
+            state.faults.insert((from.to_owned(), to.to_owned()), fault);
+        });
+    }
+
+    pub(crate) fn heal(&self) {
+        self.0.send_modify(|state| state.faults.clear());
+    }
+
+    /// Forwards connections to a member. Dropping the handle closes the listener.
+    pub(crate) fn proxy(
+        &self,
+        name: String,
+        process: PathBuf,
+        listener: TcpListener,
+        backend: SocketAddr,
+    ) -> AbortOnDropHandle<()> {
+        self.0.send_modify(|state| {
+            state.processes.insert(name.clone(), process);
+        });
+        let network = self.clone();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                let (stream, _) = listener.accept().await.expect("accept a peer connection");
+                tokio::spawn(network.clone().relay(stream, name.clone(), backend));
+            }
+        }))
+    }
+
+    async fn relay(self, mut inbound: TcpStream, target: String, backend: SocketAddr) -> io::Result<()> {
+        let (remote, local) = (inbound.peer_addr()?, inbound.local_addr()?);
+        let processes = self.0.borrow().processes.clone();
+        // A connection from an unknown process is closed, because it could bypass a partition.
+        let dialer = spawn_blocking(move || find_socket_owner(remote, local, processes)).await?;
+        let dialer = dialer.ok_or(io::ErrorKind::NotFound)?;
+        let (forward, backward) = ((dialer.clone(), target.clone()), (target, dialer));
+        // The TCP handshake takes one round trip.
+        for link in [&forward, &backward] {
+            self.wait_until_open(link).await?;
+            sleep(self.latency(link)).await;
+        }
+        let mut outbound = TcpStream::connect(backend).await?;
+        inbound.set_nodelay(true)?;
+        outbound.set_nodelay(true)?;
+        let ((from_dialer, to_dialer), (from_target, to_target)) = (inbound.split(), outbound.split());
+        tokio::try_join!(
+            self.copy(&forward, from_dialer, to_target),
+            self.copy(&backward, from_target, to_dialer)
+        )?;
+        Ok(())
+    }
+
+    /// Copies one direction through a queue, so that latency does not limit throughput.
+    async fn copy(&self, link: &Link, mut reader: ReadHalf<'_>, mut writer: WriteHalf<'_>) -> io::Result<()> {
+        let (queue, mut in_flight) = mpsc::channel(4096);
+        let receive = async move {
+            let mut buffer = vec![0; 16 << 10];
+            loop {
+                // The end of the stream travels as an empty chunk, and is delayed like data.
+                let length = reader.read(&mut buffer).await.unwrap_or(0);
+                let chunk = (Instant::now() + self.latency(link), buffer[..length].to_vec());
+                if queue.send(chunk).await.is_err() || length == 0 {
+                    return Ok(());
+                }
+            }
+        };
+        let deliver = async {
+            while let Some((arrival, bytes)) = in_flight.recv().await {
+                if arrival > Instant::now() {
+                    sleep_until(arrival).await;
+                }
+                self.wait_until_open(link).await?;
+                writer.write_all(&bytes).await?;
+            }
+            writer.shutdown().await
+        };
+        tokio::try_join!(receive, deliver).map(drop)
+    }
+
+    fn latency(&self, link: &Link) -> Duration {
+        match self.0.borrow().faults.get(link) {
+            Some(LinkFault::Delay(delay)) => *delay,
+            _ => Duration::ZERO,
+        }
+    }
+
+    async fn wait_until_open(&self, link: &Link) -> io::Result<()> {
+        let mut changes = self.0.subscribe();
+        let state = changes.wait_for(|state| state.faults.get(link) != Some(&LinkFault::Drop)).await;
+        match state.map_err(io::Error::other)?.faults.get(link) {
+            Some(LinkFault::Reject) => Err(io::ErrorKind::ConnectionReset.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the name of the process that holds the connection from `source` to `destination`.
+fn find_socket_owner(
+    source: SocketAddr,
+    destination: SocketAddr,
+    processes: HashMap<String, PathBuf>,
+) -> Option<String> {
+    const INODE_COLUMN: usize = 9;
+    let (SocketAddr::V4(source), SocketAddr::V4(destination)) = (source, destination) else { return None };
+    let hex = |address: SocketAddrV4| {
+        format!("{:08X}:{:04X}", u32::from_ne_bytes(address.ip().octets()), address.port())
+    };
+    let endpoints = format!("{} {}", hex(source), hex(destination));
+    // The kernel can skip a row if the table changes during the read.
+    let socket = (0..3).find_map(|_| {
+        let table = fs::read_to_string("/proc/net/tcp").ok()?;
+        let row = table.lines().find(|row| row.contains(&endpoints))?;
+        Some(PathBuf::from(format!("socket:[{}]", row.split_whitespace().nth(INODE_COLUMN)?)))
+    })?;
+    processes.into_iter().find_map(|(name, process)| {
+        let mut descriptors = fs::read_dir(process.join("fd")).ok()?.flatten();
+        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|file| file == socket)).then_some(name)
+    })
+}

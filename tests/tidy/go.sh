@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Runs gofmt and go vet on the Go programs in tests/tools.
+set -euo pipefail
+cd "$(dirname "$0")/../tools"
+
+bin=$(./install.sh go | tail -n 1)
+export GOROOT=${bin%/bin} CGO_ENABLED=0 GOTOOLCHAIN=local
+
+unformatted=$("$bin/gofmt" -l "$PWD")
+if [[ -n $unformatted ]]; then
+  printf 'run gofmt -w on these files:\n%s\n' "$unformatted" >&2
+  exit 1
+fi
+
+for program in */main.go; do
+  # Vetting this wrapper would compile all of Kubernetes.
+  [[ $program != kube/main.go ]] || continue
+  # -trimpath shares the build cache with build.sh.
+  "$bin/go" -C "$(dirname "$program")" vet -trimpath .
+done
