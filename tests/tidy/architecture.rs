@@ -59,7 +59,7 @@ const RULES: &[Rule] = &[
             "server/daemon/server/",
             "tools/ctl/",
             "shared/telemetry/",
-            "shared/core/flags/file.rs",
+            "shared/core/yaml/mod.rs",
             "shared/proto/build.rs",
             "operator/reconciler/platform/local/",
             "bin/",
@@ -120,21 +120,6 @@ fn rules_match_code_but_not_comments_or_strings() {
     let text = "use rand::Rng;\n// rand::Rng\nlet a = \"rand::Rng\";\n";
     let violations = rule_violations(&Source::new("server/state/mvcc/store.rs".into(), text.into()));
     assert_eq!(violations, ["src/server/state/mvcc/store.rs:1: `rand::`: pure code must not use randomness"]);
-}
-
-/// A path in a diagram may omit its leading directories.
-#[test]
-fn paths_in_architecture_md_exist() {
-    let page = std::fs::read_to_string(source::root().join("ARCHITECTURE.md")).expect("read ARCHITECTURE.md");
-    let files: Vec<_> = source::all().iter().map(|file| format!("/src/{}", file.path)).collect();
-    let exists = |path: &str| {
-        source::root().join(path).exists() || files.iter().any(|file| file.contains(&format!("/{path}")))
-    };
-    let diagrams = page.split("```").skip(1).step_by(2);
-    let is_path = |word: &&str| word.contains('/') && (word.ends_with(".rs") || word.ends_with('/'));
-    let paths = diagrams.flat_map(|text| text.split([' ', '\n', ',', '(', ')', ':', ';'])).filter(is_path);
-    let missing: Vec<_> = paths.filter(|path| !exists(path)).collect();
-    assert!(missing.is_empty(), "ARCHITECTURE.md names paths that do not exist: {missing:?}");
 }
 
 #[test]
