@@ -3,6 +3,8 @@
 //! Fields are written by `tracing`; an underscore in a field's name is shown as a dash, as etcd spells its
 //! fields (`member_id = ..` becomes `"member-id":..`).
 
+mod rotation;
+
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -17,6 +19,9 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+
+use self::rotation::RotatingFile;
+pub use self::rotation::Rotation;
 
 /// What `--log-level`, `--log-format` and `--log-outputs` say.
 #[derive(Clone, Debug)]
@@ -37,6 +42,7 @@ pub enum Output {
     Stderr,
     Stdout,
     File(PathBuf),
+    RotatingFile(PathBuf, Rotation),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -67,11 +73,25 @@ impl Format {
 impl Output {
     pub fn parse(text: &str) -> Output {
         match text {
-            "default" | "stderr" => Output::Stderr,
+            // systemd connects a service's stderr to the journal.
+            "default" | "stderr" | "systemd/journal" => Output::Stderr,
             "stdout" => Output::Stdout,
-            path => Output::File(PathBuf::from(path)),
+            path => {
+                let url = url::Url::parse(path).ok().filter(|url| url.scheme() == "file");
+                Output::File(url.and_then(|url| url.to_file_path().ok()).unwrap_or_else(|| path.into()))
+            }
         }
     }
+}
+
+/// Makes the file outputs rotate according to `json`, the value of `--log-rotation-config-json`.
+#[doc(hidden)]
+pub fn with_rotation(outputs: Vec<Output>, json: &str) -> Result<Vec<Output>, String> {
+    let rotate = |output| match output {
+        Output::File(path) => Ok(Output::RotatingFile(path, Rotation::parse(json)?)),
+        other => Ok(other),
+    };
+    outputs.into_iter().map(rotate).collect()
 }
 
 /// Reads zap's names of levels.
@@ -79,7 +99,7 @@ pub fn parse_level(text: &str) -> Result<LevelFilter, String> {
     match text.to_ascii_lowercase().as_str() {
         "debug" => Ok(LevelFilter::DEBUG),
         "info" | "" => Ok(LevelFilter::INFO),
-        "warn" => Ok(LevelFilter::WARN),
+        "warn" | "warning" => Ok(LevelFilter::WARN),
         "error" | "dpanic" | "panic" | "fatal" => Ok(LevelFilter::ERROR),
         _ => Err(format!("unrecognized level: {text:?}")),
     }
@@ -96,7 +116,9 @@ pub fn init(options: &Options) -> Result<(), Error> {
 
 /// The subscriber that [`init`] installs; also for one thread or one test.
 pub fn subscriber(options: &Options) -> Result<impl Subscriber + Send + Sync + use<>, Error> {
-    let sinks = options.outputs.iter().map(Sink::open).collect::<Result<Vec<_>, _>>()?;
+    let distinct =
+        options.outputs.iter().enumerate().filter(|(at, output)| !options.outputs[..*at].contains(output));
+    let sinks = distinct.map(|(_, output)| Sink::open(output)).collect::<Result<Vec<_>, _>>()?;
     // Libraries speak only when something is wrong: their debug lines are another project's.
     let libraries = options.level.min(LevelFilter::WARN);
     // openraft warns of every message that a peer does not get; `raft` says once what it comes to.
@@ -113,6 +135,7 @@ enum Sink {
     Stderr,
     Stdout,
     File(Mutex<File>),
+    RotatingFile(Mutex<RotatingFile>),
 }
 
 impl Sink {
@@ -125,6 +148,11 @@ impl Sink {
                 let file = opened.map_err(|source| Error { path: path.clone(), source })?;
                 Ok(Sink::File(Mutex::new(file)))
             }
+            Output::RotatingFile(path, rotation) => {
+                let opened = RotatingFile::open(path, *rotation);
+                let file = opened.map_err(|source| Error { path: path.clone(), source })?;
+                Ok(Sink::RotatingFile(Mutex::new(file)))
+            }
         }
     }
 
@@ -134,6 +162,7 @@ impl Sink {
             Sink::Stderr => io::stderr().lock().write_all(line),
             Sink::Stdout => io::stdout().lock().write_all(line),
             Sink::File(file) => file.lock().write_all(line),
+            Sink::RotatingFile(file) => file.lock().write_line(line),
         };
     }
 }
