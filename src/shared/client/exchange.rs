@@ -19,6 +19,7 @@ use tonic_prost::ProstCodec;
 use super::Client;
 use super::endpoint::Endpoint;
 use super::error::{Code, Error};
+use super::state::ServerState;
 use super::tls::explain;
 
 /// Attempts of one call that only reads; between rounds over the endpoints lies [`RETRY_AFTER`].
@@ -124,7 +125,7 @@ impl Client {
             // However many hang, there is time left for the request.
             let share = u32::try_from(self.endpoints.len() + 1).unwrap_or(u32::MAX);
             let limit = self.timeouts.dial.min(self.timeouts.call / share);
-            let greeted = tokio::time::timeout(limit, greet(endpoint)).await;
+            let greeted = tokio::time::timeout(limit, greet(self, endpoint)).await;
             greeted.unwrap_or_else(|_| {
                 endpoint.note_failed();
                 let reason = format!("no response within {limit:?}");
@@ -190,20 +191,44 @@ impl Client {
                 let (metadata, message, _) = answer.into_parts();
                 Ok((message, metadata))
             }
-            Err(status) => Err(answered(endpoint, &status)),
+            Err(status) => Err(self.diagnose(endpoint, &status).await),
         }
+    }
+
+    /// Converts the status of a failed call. A member that is not running closes gRPC connections, so if the
+    /// connection broke, this reads the reason from `/kvorum/state`.
+    pub(super) async fn diagnose(&self, endpoint: &Endpoint, status: &tonic::Status) -> Error {
+        let mut error = answered(endpoint, status);
+        if let Error::Answered { code, text, .. } = &mut error
+            && status.source().is_some()
+            && *code != Code::DeadlineExceeded
+            && let Ok(Ok(member)) =
+                tokio::time::timeout(self.timeouts.dial, Box::pin(self.state_at(endpoint))).await
+            && !matches!(member.state, ServerState::Voter | ServerState::Learner | ServerState::Unknown)
+        {
+            let reason = Some(member.summary()).filter(|summary| !summary.is_empty());
+            *code = Code::Unavailable;
+            *text = format!(
+                "etcdserver: member is not running: {}",
+                reason.as_deref().unwrap_or(member.state.as_str())
+            );
+        }
+        error
     }
 }
 
-/// Asks what a server answers whatever state it is in, if only that it does not know the question.
-async fn greet(endpoint: &Endpoint) -> Result<(), Error> {
+/// Checks that the endpoint serves gRPC. Any response counts, including an error status.
+async fn greet(client: &Client, endpoint: &Endpoint) -> Result<(), Error> {
     let mut grpc = Grpc::new(endpoint.channel());
     grpc.ready().await.map_err(|error| unreachable(endpoint, &error))?;
     let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
     match grpc.unary(tonic::Request::new(()), path, ProstCodec::<(), ()>::new()).await {
         // The connection broke: what was to be sent is not.
-        Err(status) if status.source().is_some() => Err(match answered(endpoint, &status) {
-            Error::Answered { endpoint, text, .. } => Error::Unreachable { endpoint, reason: text },
+        Err(status) if status.source().is_some() => Err(match client.diagnose(endpoint, &status).await {
+            Error::Answered { text, .. } => {
+                endpoint.note_failed();
+                Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: text }
+            }
             error => error,
         }),
         _ => {

@@ -7,8 +7,8 @@ use kvorum_core::recovery::Position;
 use kvorum_core::types::{KVORUM_VERSION, MemberId};
 use serde::{Deserialize, Serialize};
 
-use super::Client;
 use super::error::Error;
+use super::{Client, Endpoint};
 
 /// The answer of `/kvorum/state`. Fields that a server of another version does not send are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,8 +189,11 @@ impl Waiting {
 impl Client {
     /// `/kvorum/state`; only members of ours have it.
     pub async fn state(&self) -> Result<MemberState, Error> {
+        self.state_at(self.next_endpoint()).await
+    }
+
+    pub(super) async fn state_at(&self, endpoint: &Endpoint) -> Result<MemberState, Error> {
         const PATH: &str = "/kvorum/state";
-        let endpoint = self.next_endpoint();
         let answer = self.http_at(endpoint, Method::GET, PATH).await?;
         let fail =
             |reason: String| Error::Http { endpoint: endpoint.text().to_owned(), path: PATH.into(), reason };

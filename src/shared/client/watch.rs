@@ -49,7 +49,7 @@ impl Client {
             Ok(answer) => {
                 Ok(WatchStream { requests, responses: answer.into_inner(), endpoint: endpoint.clone() })
             }
-            Err(status) => Err(answered(endpoint, &status)),
+            Err(status) => Err(self.diagnose(endpoint, &status).await),
         }
     }
 }
