@@ -1,6 +1,7 @@
 //! A registry of etcd's v2 keys API: discovery.etcd.io and its own program, any etcd up to 3.5 that serves v2,
 //! `kvorumctl discovery serve`.
 
+use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use http::{Method, Request, header};
 use http_body_util::Full;
 use kvorum_core::flags::HostUrl;
 use serde::Deserialize;
+use url::{Position, Url};
 
 use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
 use super::registry::{Registry, RegistryError};
@@ -27,6 +29,9 @@ const KEY_EXISTS: u64 = 105;
 
 /// From here on the trouble is the service's own (no leader, timed out) and may pass.
 const INTERNAL: u64 = 300;
+
+/// The most redirects that one request follows.
+const REDIRECTS_MAX: usize = 10;
 
 const INDEX_HEADER: &str = "x-etcd-index";
 
@@ -152,19 +157,39 @@ impl<'a> RegistryV2<'a> {
         form: String,
         within: Duration,
     ) -> Result<Response, String> {
-        let service = self.url.at();
         let path = format!("{}{path}", self.url.path());
-        let request = Request::builder()
-            .method(method)
-            .uri(route::request_target(service, self.proxy, &path))
-            .header(header::HOST, service.authority())
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(Full::new(Bytes::from(form)))
-            .map_err(|error| error.to_string())?;
-        let exchange =
-            async { peer_http::send(route::open(self.http, service, self.proxy).await?, request).await };
-        peer_http::in_time(within, exchange).await
+        peer_http::in_time(within, self.follow_redirects(method, path, form.into())).await
     }
+
+    /// Sends a request, and repeats it with the same method and body at each redirect, as etcd's client does.
+    async fn follow_redirects(&self, method: Method, mut path: String, form: Bytes) -> io::Result<Response> {
+        let mut service = self.url.at().clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let request = Request::builder()
+                .method(method.clone())
+                .uri(route::request_target(&service, self.proxy, &path))
+                .header(header::HOST, service.authority())
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Full::new(form.clone()))
+                .map_err(io::Error::other)?;
+            let stream = route::open(self.http, &service, self.proxy).await?;
+            let response = peer_http::send(stream, request).await?;
+            let location = response.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
+            let (300..400, Some(location)) = (response.status, location) else { return Ok(response) };
+            (service, path) = redirect_target(&service, &path, location).ok_or_else(|| {
+                io::Error::other(format!("redirected to {location:?}, which is not an http or https URL"))
+            })?;
+        }
+        Err(io::Error::other(format!("too many redirects, the last to {service}{path}")))
+    }
+}
+
+/// Resolves a `Location` header against the request's URL. Returns the server, and the path with its query.
+fn redirect_target(service: &HostUrl, path: &str, location: &str) -> Option<(HostUrl, String)> {
+    let url = Url::parse(&format!("{service}{path}")).ok()?.join(location).ok()?;
+    let scheme @ ("http" | "https") = url.scheme() else { return None };
+    let service = format!("{scheme}://{}:{}", url.host_str()?, url.port_or_known_default()?);
+    Some((HostUrl::parse(&service).ok()?, url[Position::BeforePath..Position::AfterQuery].to_owned()))
 }
 
 fn classify(body: Body) -> RegistryError {
