@@ -2,10 +2,13 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use kvorum::server::config::{Config, NotStarted};
 use kvorum::server::{self, Ended};
 use kvorum::telemetry::logs;
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -44,7 +47,7 @@ fn refuse(not_started: &NotStarted) -> ExitCode {
 
 async fn run(config: Config) -> ExitCode {
     let stop = CancellationToken::new();
-    let asked = match stop_on_signal(&stop) {
+    let asked = match handle_other_signals().and_then(|()| stop_on_signal(&stop)) {
         Ok(asked) => asked,
         Err(error) => return refuse(&NotStarted::Invalid(error.to_string())),
     };
@@ -66,17 +69,47 @@ async fn run(config: Config) -> ExitCode {
     }
 }
 
-/// Cancels `stop` at the first SIGTERM or SIGINT; the answer is which one came.
+/// Handles signals as the Go runtime does for etcd. By default, a log rotation script's SIGUSR1 would kill the member.
+fn handle_other_signals() -> std::io::Result<()> {
+    const IGNORED: [Signal; 9] = [
+        Signal::USR1,
+        Signal::USR2,
+        Signal::ALARM,
+        Signal::VTALARM,
+        Signal::PROF,
+        Signal::IO,
+        Signal::POWER,
+        Signal::XCPU,
+        Signal::XFSZ,
+    ];
+    // The C library reserves the real-time signals below these.
+    const REAL_TIME: std::ops::RangeInclusive<i32> = 35..=64;
+    for signal in IGNORED.map(Signal::as_raw).into_iter().chain(REAL_TIME) {
+        // An emulator may reserve some signals, which is no reason not to start.
+        let _ = signal_hook::flag::register(signal, Arc::default());
+    }
+    let exit_on = |signal: Signal| {
+        signal_hook::flag::register_conditional_shutdown(signal.as_raw(), 2, Arc::new(AtomicBool::new(true)))
+    };
+    exit_on(Signal::QUIT)?;
+    // The kernel does not apply a signal's default action to PID 1.
+    if std::process::id() == 1 {
+        exit_on(Signal::HUP)?;
+    }
+    Ok(())
+}
+
+/// Cancels `stop` at the first SIGTERM or SIGINT. The task returns the signal's number.
 fn stop_on_signal(stop: &CancellationToken) -> std::io::Result<tokio::task::JoinHandle<i32>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = stop.clone();
     Ok(tokio::spawn(async move {
-        let number = tokio::select! {
-            _ = terminate.recv() => SignalKind::terminate(),
-            _ = interrupt.recv() => SignalKind::interrupt(),
+        let (number, name) = tokio::select! {
+            _ = terminate.recv() => (SignalKind::terminate(), "terminated"),
+            _ = interrupt.recv() => (SignalKind::interrupt(), "interrupt"),
         };
-        tracing::info!(signal = number.as_raw_value(), "received signal; shutting down");
+        tracing::info!(signal = name, "received signal; shutting down");
         stop.cancel();
         number.as_raw_value()
     }))

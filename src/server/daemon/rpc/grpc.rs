@@ -2,12 +2,12 @@
 //!
 //! Written by hand instead of through tonic's server because a put costs little more than its framing:
 //! a request that came in one DATA frame is decoded where it lies, an answer is one DATA frame and its
-//! trailers, and there are no layers between. No compression: a compressed message is refused.
+//! trailers, and there are no layers between. Requests may be compressed; responses never are.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -19,9 +19,10 @@ use http_body::{Body as _, Frame};
 use kvorum_telemetry::metrics::{Metrics, RpcKind, RpcMetrics};
 use prometheus::IntCounter;
 use prost::Message;
+use tokio::time::{Sleep, sleep_until, timeout_at};
 use tonic::{Code, Status};
 
-use super::status;
+use super::{protocol, status};
 
 /// Bytes before each message: the compression flag and the length.
 const PREFIX_BYTES: usize = 5;
@@ -81,6 +82,16 @@ struct Running {
 }
 
 impl Running {
+    /// Returns when the call's `grpc-timeout` expires.
+    fn deadline(&self, headers: &HeaderMap) -> Result<Option<Instant>, Status> {
+        Ok(protocol::timeout(headers)?.and_then(|timeout| self.begun.checked_add(timeout)))
+    }
+
+    fn fail(mut self, status: &Status) -> Response<Body> {
+        self.code = status.code();
+        refuse(status)
+    }
+
     fn received(&self, bytes: usize) {
         self.meter.method.received.inc();
         self.meter.received_bytes.inc_by(bytes as u64);
@@ -110,17 +121,21 @@ where
     F: Future<Output = Result<(Encoded, Extra), Status>>,
 {
     let mut running = meter.begin();
-    let answer = async {
-        let (parts, body) = request.into_parts();
-        let message = read_one(&running, &parts.headers, body, bytes_max).await?;
-        call(parts.headers, message).await
+    let (parts, body) = request.into_parts();
+    let deadline = match running.deadline(&parts.headers) {
+        Ok(deadline) => deadline,
+        Err(status) => return running.fail(&status),
     };
-    let (encoded, extra) = match answer.await {
+    let answer = {
+        let work = pin!(async {
+            let message = read_one(&running, &parts.headers, body, bytes_max).await?;
+            call(parts.headers, message).await
+        });
+        with_deadline(deadline, work).await
+    };
+    let (encoded, extra) = match answer {
         Ok(answer) => answer,
-        Err(status) => {
-            running.code = status.code();
-            return refuse(&status);
-        }
+        Err(status) => return running.fail(&status),
     };
     running.code = Code::Ok;
     let parts = match encoded {
@@ -150,41 +165,63 @@ where
     M: Stream<Item = Result<A, Status>> + Send + 'static,
     F: Future<Output = Result<M, Status>>,
 {
-    let mut running = meter.begin();
-    let answer = async {
-        let (parts, body) = request.into_parts();
-        let message = read_one(&running, &parts.headers, body, bytes_max).await?;
-        call(parts.headers, message).await
+    let running = meter.begin();
+    let (parts, body) = request.into_parts();
+    let deadline = match running.deadline(&parts.headers) {
+        Ok(deadline) => deadline,
+        Err(status) => return running.fail(&status),
     };
-    match answer.await {
-        Ok(messages) => stream_of(running, messages),
-        Err(status) => {
-            running.code = status.code();
-            refuse(&status)
-        }
+    let answer = {
+        let work = pin!(async {
+            let message = read_one(&running, &parts.headers, body, bytes_max).await?;
+            call(parts.headers, message).await
+        });
+        with_deadline(deadline, work).await
+    };
+    match answer {
+        Ok(messages) => stream_of(running, deadline, messages),
+        Err(status) => running.fail(&status),
+    }
+}
+
+/// Runs `work` until the deadline. It is taken pinned so that the call's future does not hold it twice.
+async fn with_deadline<T>(
+    deadline: Option<Instant>,
+    work: Pin<&mut impl Future<Output = Result<T, Status>>>,
+) -> Result<T, Status> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline.into(), work).await.map_err(|_| status::deadline_exceeded())?,
+        None => work.await,
     }
 }
 
 /// The answer to a call whose requests are read beside it. Errors of `messages` end it with their status.
 pub(super) fn streaming<A>(
     meter: Meter,
+    headers: &HeaderMap,
     messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
 ) -> Response<Body>
 where
     A: Message + 'static,
 {
-    stream_of(meter.begin(), messages)
+    let running = meter.begin();
+    match running.deadline(headers) {
+        Ok(deadline) => stream_of(running, deadline, messages),
+        Err(status) => running.fail(&status),
+    }
 }
 
 fn stream_of<A>(
     running: Running,
+    deadline: Option<Instant>,
     messages: impl Stream<Item = Result<A, Status>> + Send + 'static,
 ) -> Response<Body>
 where
     A: Message + 'static,
 {
+    let expiry = deadline.map(|deadline| Box::pin(sleep_until(deadline.into())));
     let mut response =
-        Response::new(Body::new(StreamBody { running, messages: Box::pin(messages), ended: false }));
+        Response::new(Body::new(StreamBody { running, expiry, messages: Box::pin(messages), ended: false }));
     response.headers_mut().insert(header::CONTENT_TYPE, GRPC);
     response
 }
@@ -331,16 +368,16 @@ impl Messages {
             let text = format!("grpc: received message larger than max ({length} vs. {})", self.bytes_max);
             return Err(Status::resource_exhausted(text));
         }
-        if self.unread[0] != 0 {
-            let encoding = self.encoding.as_ref().map_or("", |e| e.to_str().unwrap_or_default());
-            let text = format!("grpc: Decompressor is not installed for grpc-encoding {encoding:?}");
-            return Err(Status::unimplemented(text));
-        }
         if self.unread.len() < PREFIX_BYTES + length {
             return Ok(None);
         }
+        let is_compressed = self.unread[0] != 0;
         self.unread.advance(PREFIX_BYTES);
-        Ok(Some(self.unread.split_to(length)))
+        let message = self.unread.split_to(length);
+        match is_compressed {
+            true => protocol::decompress(self.encoding.as_ref(), &message, self.bytes_max).map(Some),
+            false => Ok(Some(message)),
+        }
     }
 }
 
@@ -406,6 +443,7 @@ impl UnaryBody {
 
 struct StreamBody<S> {
     running: Running,
+    expiry: Option<Pin<Box<Sleep>>>,
     messages: Pin<Box<S>>,
     ended: bool,
 }
@@ -425,7 +463,12 @@ where
         if self.ended {
             return Poll::Ready(None);
         }
-        let status = match ready!(self.messages.as_mut().poll_next(context)) {
+        let is_expired = self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready());
+        let next = match is_expired {
+            true => Some(Err(status::deadline_exceeded())),
+            false => ready!(self.messages.as_mut().poll_next(context)),
+        };
+        let status = match next {
             Some(message) => match message.and_then(|message| frame(&message)) {
                 Ok(bytes) => {
                     self.running.sent(bytes.len());

@@ -1,4 +1,4 @@
-//! gRPC's health checking: whoever can ask is served.
+//! The gRPC health service. A member is serving until it starts to drain its connections.
 
 use std::sync::Arc;
 
@@ -6,7 +6,8 @@ use futures::Stream;
 use futures::StreamExt;
 use http::HeaderMap;
 use kvorum_proto::health::health_check_response::ServingStatus;
-use kvorum_proto::health::{HealthCheckRequest, HealthCheckResponse};
+use kvorum_proto::health::{HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse};
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::gate::Gate;
@@ -14,6 +15,7 @@ use super::grpc::Reply;
 
 pub(super) struct Health {
     pub(super) gate: Arc<Gate>,
+    pub(super) draining: CancellationToken,
 }
 
 impl Health {
@@ -29,7 +31,16 @@ impl Health {
         }
     }
 
-    /// The first answer stands: a member that stops being served cannot say so.
+    pub(super) async fn list(
+        self: Arc<Self>,
+        headers: HeaderMap,
+        _: HealthListRequest,
+    ) -> Result<Reply<HealthListResponse>, Status> {
+        let server = self.check(headers, HealthCheckRequest::default()).await?.message;
+        Ok(HealthListResponse { statuses: [(String::new(), server)].into() }.into())
+    }
+
+    /// Sends the current status, and ends the stream when the member drains so that the connection can close.
     pub(super) async fn watch(
         self: Arc<Self>,
         headers: HeaderMap,
@@ -41,6 +52,10 @@ impl Health {
             _ => ServingStatus::ServiceUnknown,
         };
         let first = HealthCheckResponse { status: status as i32 };
-        Ok(futures::stream::iter([Ok(first)]).chain(futures::stream::pending()))
+        let stopped = futures::stream::once(async move {
+            self.draining.cancelled().await;
+            Err(super::status::stopped())
+        });
+        Ok(futures::stream::iter([Ok(first)]).chain(stopped))
     }
 }

@@ -14,6 +14,7 @@ mod kv;
 mod maintenance;
 mod overlaps;
 mod parse;
+mod protocol;
 mod quota;
 mod status;
 mod watch;
@@ -29,6 +30,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::routing::{any, post};
 use futures::Stream;
+use futures::future::Either;
 use http::{HeaderMap, Request, Response};
 use kvorum_core::clock::Clock;
 use kvorum_core::types::{ClusterId, MemberId};
@@ -66,6 +68,8 @@ pub struct Services {
     pub clock: Arc<dyn Clock>,
     /// Cancelled when the cluster knows this member's name and client URLs.
     pub published: CancellationToken,
+    /// Cancelled when the member stops serving clients.
+    pub draining: CancellationToken,
     pub limits: Limits,
 }
 
@@ -94,8 +98,19 @@ impl Services {
     /// The routes of all services; every other path is answered as gRPC answers an unknown method.
     /// Must be called within the runtime that will serve them.
     pub fn routes(self) -> Router {
-        let Services { cluster, me, is_founder, handle, state, hub, metrics, clock, published, limits } =
-            self;
+        let Services {
+            cluster,
+            me,
+            is_founder,
+            handle,
+            state,
+            hub,
+            metrics,
+            clock,
+            published,
+            draining,
+            limits,
+        } = self;
         let gate = Arc::new(Gate::new(
             me,
             is_founder,
@@ -150,7 +165,7 @@ impl Services {
         let routes = watch_routes(routes, Arc::new(watch));
         let routes = cluster_routes(routes, &Arc::new(cluster));
         let routes = maintenance_routes(routes, &Arc::new(maintenance));
-        let routes = health_routes(routes, &Arc::new(Health { gate }));
+        let routes = health_routes(routes, &Arc::new(Health { gate, draining }));
         routes.router.route("/{service}/{method}", any(unknown))
     }
 }
@@ -195,10 +210,14 @@ fn maintenance_routes(routes: Routes, maintenance: &Arc<Maintenance>) -> Routes 
 
 fn health_routes(routes: Routes, health: &Arc<Health>) -> Routes {
     const HEALTH: &str = "grpc.health.v1.Health";
-    routes.unary(HEALTH, "Check", health, Health::check).server_stream(HEALTH, "Watch", health, Health::watch)
+    routes
+        .unary(HEALTH, "Check", health, Health::check)
+        .unary(HEALTH, "List", health, Health::list)
+        .server_stream(HEALTH, "Watch", health, Health::watch)
 }
 
-/// What a member answers that does not run yet, in one line of its own; clients try another one, or again.
+/// Returns routes that fail every call with `Unavailable`, for embedders. The server refuses HTTP/2 instead,
+/// because etcd's client does not retry a failed write on another member.
 pub fn not_running(why: impl Fn() -> String + Clone + Send + Sync + 'static) -> Router {
     let refuse = move || std::future::ready(grpc::refuse(&status::not_running(&why())));
     Router::new().route("/{service}/{method}", post(refuse))
@@ -206,13 +225,10 @@ pub fn not_running(why: impl Fn() -> String + Clone + Send + Sync + 'static) -> 
 
 /// Calls of etcd's that wait for their issue, and calls that nobody has.
 async fn unknown(request: Request<Body>) -> Response<Body> {
-    let content_type = request.headers().get(http::header::CONTENT_TYPE);
-    if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+    if protocol::is_grpc(&request) {
         return grpc::refuse(&status::not_served(request.uri().path().trim_start_matches('/')));
     }
-    let mut response = Response::new(Body::from("404 page not found\n"));
-    *response.status_mut() = http::StatusCode::NOT_FOUND;
-    response
+    protocol::not_found()
 }
 
 /// Collects the routes of all services, each with its counters.
@@ -235,7 +251,10 @@ impl Routes {
         F: Future<Output = Response<Body>> + Send + 'static,
     {
         let meter = Meter::new(&self.metrics, kind, service, method);
-        let serve = move |request: Request<Body>| call(meter.clone(), request);
+        let serve = move |request: Request<Body>| match protocol::is_grpc(&request) {
+            true => Either::Left(call(meter.clone(), request)),
+            false => Either::Right(std::future::ready(protocol::reject(&request))),
+        };
         self.router = self.router.route(&format!("/{service}/{method}"), post(serve));
         self
     }

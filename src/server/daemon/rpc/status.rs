@@ -23,6 +23,10 @@ pub(super) fn stopped() -> Status {
     etcdserver(Code::Unavailable, "server stopped")
 }
 
+pub(super) fn deadline_exceeded() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
+}
+
 pub(super) fn not_for_learners() -> Status {
     etcdserver(Code::FailedPrecondition, "rpc not supported for learner")
 }

@@ -68,7 +68,7 @@ impl Watch {
             sent_events: self.sent_events.clone(),
             ended: false,
         };
-        grpc::streaming(meter, answers)
+        grpc::streaming(meter, &parts.headers, answers)
     }
 }
 

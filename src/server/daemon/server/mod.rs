@@ -2,22 +2,27 @@
 //!
 //! ```text
 //! flags -> Config
-//!   ports open, answering "starting"         so that probes and other members get an answer at once
+//!   ports open, clients get HTTP/1 only      so that probes and other members get an answer at once
 //!   DataDir                                  the folder is ours
 //!   bootstrap -> Identity                    who am I, in which cluster; may wait for the others
 //!   Wal, Checkpoints -> raft::start          what the disk holds is applied before anything is served
 //!   rpc::Services, health, metrics           the ports answer for real
 //!   publish                                  name and client URLs go into the member list
 //!   ... until a signal, removal, or a fault
+//!   drain clients, then stop Raft            so that requests in flight complete
 //! ```
 
 mod compactor;
 pub mod config;
 mod corruption;
+mod descriptors;
 mod facts;
+mod listeners;
+mod member;
 mod peer_port;
 mod port;
 mod publish;
 mod run;
+mod systemd;
 
 pub use run::{Ended, Error, run};

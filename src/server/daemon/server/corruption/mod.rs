@@ -27,12 +27,12 @@ use tokio::sync::Notify;
 
 pub(super) use routes::peer as peer_routes;
 
-/// For one member's answer: a large history takes long to hash.
-const ASK: Timeouts = Timeouts { dial: Duration::from_secs(1), call: Duration::from_secs(60) };
+/// The time allowed for hashing a large history.
+const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A member that lags gets so long to apply what the question is about ...
-const CATCHES_UP_WITHIN: Duration = Duration::from_secs(2);
-/// ... and is looked at so often.
+/// A lagging member gets two election timeouts to apply the entries in question, and at least this long.
+const CATCH_UP_MIN: Duration = Duration::from_secs(2);
+/// How often a lagging member checks its progress.
 const CATCH_UP_LOOK: Duration = Duration::from_millis(10);
 
 /// A new leader compares this soon at the latest, so that what its predecessor had found is known again.
@@ -49,6 +49,7 @@ pub(super) struct Checker {
     pub(super) raft: Handle,
     pub(super) state: State,
     pub(super) names: Names,
+    pub(super) election: Duration,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Metrics,
     pub(super) notes: Arc<Notes>,
@@ -238,8 +239,13 @@ impl Checker {
         Said { member: member.id, called, votes: !member.is_learner, data }
     }
 
+    fn timeouts(&self) -> Timeouts {
+        let dial = self.raft.request_timeout();
+        Timeouts { dial, call: 2 * dial + HASH_TIMEOUT }
+    }
+
     async fn theirs(&self, member: &Member, question: Question) -> Option<Data> {
-        let client = Client::connect_by(self.names.clone(), &member.peer_urls, ASK).ok()?;
+        let client = Client::connect_by(self.names.clone(), &member.peer_urls, self.timeouts()).ok()?;
         let answer = client.http_get(&routes::path(question)).await.ok()?;
         if answer.is_success() { serde_json::from_slice(&answer.body).ok()? } else { None }
     }
@@ -263,7 +269,7 @@ impl Checker {
         let begun = self.clock.now();
         loop {
             let (applied, _) = self.state.applied();
-            if applied >= wanted || self.clock.now() - begun > CATCHES_UP_WITHIN {
+            if applied >= wanted || self.clock.now() - begun > CATCH_UP_MIN.max(2 * self.election) {
                 return applied;
             }
             self.clock.sleep(CATCH_UP_LOOK).await;
@@ -273,7 +279,7 @@ impl Checker {
     async fn tell(&self, differing: &[MemberId]) {
         let members = self.state.members();
         let told = differing.iter().filter_map(|id| members.get(*id)).map(|member| async move {
-            let client = Client::connect_by(self.names.clone(), &member.peer_urls, ASK).ok()?;
+            let client = Client::connect_by(self.names.clone(), &member.peer_urls, self.timeouts()).ok()?;
             client.http_post(routes::LOOK_PATH).await.ok()
         });
         join_all(told).await;

@@ -1,0 +1,252 @@
+//! A running member: its storage, Raft node and background work.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use futures::FutureExt;
+use kvorum_bootstrap::{self as bootstrap, Identity, Standing};
+use kvorum_client::{Link, Measured, Names};
+use kvorum_core::clock::{Clock, SystemClock, WallClock};
+use kvorum_raft::{self as raft, Handle};
+use kvorum_state::apply::{Applier, State};
+use kvorum_state::watch::Hub;
+use kvorum_storage::{Checkpoints, DataDir, wal};
+use kvorum_telemetry::metrics::Metrics;
+use tokio_util::sync::CancellationToken;
+
+use super::config::Config;
+use super::corruption::{Checker, Withdrawal};
+use super::facts::count_events;
+use super::run::{Ended, Error};
+use super::{compactor, publish, systemd};
+
+/// Why a member stops serving.
+#[derive(Debug)]
+pub(super) enum Waited {
+    Ended(Ended),
+    Withdrawn(Withdrawal),
+}
+
+/// The components that start once the member's identity is known.
+pub(super) struct Member {
+    pub(super) raft: Handle,
+    pub(super) state: State,
+    pub(super) hub: Hub,
+    pub(super) clock: Arc<dyn Clock>,
+    /// Cancelled when the cluster knows this member's name and client URLs.
+    pub(super) published: CancellationToken,
+    /// Cancelled when the member stops serving clients.
+    pub(super) draining: CancellationToken,
+    pub(super) checker: Checker,
+}
+
+impl Member {
+    pub(super) async fn start(
+        config: &Config,
+        data: &DataDir,
+        identity: &Identity,
+        feature_levels: raft::FeatureLevels,
+        metrics: &Metrics,
+    ) -> Result<Self, Error> {
+        let (fsync, written) = (metrics.clone(), metrics.clone());
+        let options = wal::Options {
+            on_sync: Some(Arc::new(move |took| fsync.disk.wal_fsync.observe(took))),
+            on_write: Some(Arc::new(move |bytes, took| written.disk.wrote(bytes, took))),
+            unsafe_no_fsync: config.unsafe_no_fsync,
+            ..wal::Options::default()
+        };
+        let (wal, recovered) = wal::Wal::open(data.wal(), options)?;
+        let checkpoints =
+            Checkpoints::open(&data.snap(), config.max_snapshots.unwrap_or(0)).map_err(Error::Checkpoints)?;
+        let applier = Applier::new();
+        let state = applier.state();
+        let store = state.store().clone();
+        thread::Builder::new()
+            .name("compaction".into())
+            .spawn(move || store.trim_until_closed())
+            .map_err(Error::Thread)?;
+        let hub = Hub::new(state.store().clone());
+        let (watchers, written) = (hub.clone(), metrics.clone());
+        let raft = raft::start(raft::Start {
+            me: identity.me,
+            cluster: identity.cluster,
+            epoch: identity.epoch.clone(),
+            wal,
+            recovered,
+            checkpoints,
+            applier,
+            timing: raft::Timing { heartbeat: config.heartbeat, election: config.election },
+            wall_clock: WallClock::system(),
+            snapshot_count: config.snapshot_count,
+            catchup_entries: config.snapshot_catchup_entries,
+            pre_vote: config.pre_vote,
+            max_request_bytes: config.max_request_bytes,
+            managed_membership: config.managed_membership,
+            feature_levels,
+            on_applied: Box::new(move |revision, events| {
+                count_events(&written, events);
+                watchers.notify(revision, events);
+            }),
+            peer_urls: config.advertise_peer.iter().map(ToString::to_string).collect(),
+            names: names_of_peers(config),
+            metrics: metrics.clone(),
+        })?;
+        if let Some(founders) = &identity.founders {
+            raft.found(founders.clone()).await.map_err(Error::Founding)?;
+        }
+        metrics.identify(identity.me);
+        metrics.own.epoch.set(i64::try_from(identity.epoch.counter()).unwrap_or(i64::MAX));
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        let checker = Checker {
+            me: identity.me,
+            cluster: identity.cluster,
+            raft: raft.clone(),
+            state: state.clone(),
+            names: Names::asking(config.name_servers.iter().copied()),
+            clock: Arc::clone(&clock),
+            metrics: metrics.clone(),
+            election: config.election,
+            notes: Arc::default(),
+        };
+        Ok(Self {
+            raft,
+            state,
+            hub,
+            clock,
+            published: CancellationToken::new(),
+            draining: CancellationToken::new(),
+            checker,
+        })
+    }
+
+    /// Returns the live sources for `/kvorum/state` and `/members`.
+    pub(super) fn standing(&self, config: &Config) -> bootstrap::Running {
+        let (managed_membership, unsafe_no_fsync) = (config.managed_membership, config.unsafe_no_fsync);
+        let (raft, state, checker) = (self.raft.clone(), self.state.clone(), self.checker.clone());
+        let standing = move || Standing {
+            is_learner: raft.status().role == raft::Role::Learner,
+            // A member may learn of its removal from a peer, and never apply the entry.
+            is_removed: state.members().is_removed(raft.status().me)
+                || raft.removed().now_or_never().is_some(),
+            position: raft.position(),
+            links: raft.peers().iter().map(link).collect(),
+            managed_membership,
+            unsafe_no_fsync,
+            feature_level: state.feature_level(),
+            compared: checker.compared(),
+        };
+        let state = self.state.clone();
+        bootstrap::Running {
+            standing: Box::new(standing),
+            members: Box::new(move || state.members().to_vec()),
+        }
+    }
+
+    /// Publishes the member's attributes and runs its background work until it must stop serving.
+    pub(super) async fn wait(
+        &self,
+        config: &Config,
+        identity: &Identity,
+        stop: &CancellationToken,
+    ) -> Result<Waited, Error> {
+        let client_urls: Vec<String> = config.advertise_client.iter().map(ToString::to_string).collect();
+        let work = async {
+            publish::attributes(&self.raft, &self.state, identity.me, &config.name, &client_urls).await;
+            self.published.cancel();
+            tracing::info!("ready to serve client requests");
+            let maintenance = async {
+                publish::cluster_version(self.raft.clone(), self.state.clone()).await;
+                tokio::join!(self.compact(config), self.alarm(config)).0
+            };
+            tokio::join!(maintenance, systemd::notify_when_ready(&self.raft, config.heartbeat)).0
+        };
+        tokio::select! {
+            () = stop.cancelled() => Ok(Waited::Ended(Ended::Stopped)),
+            () = self.raft.removed() => {
+                tracing::warn!(
+                    local_member_id = %identity.me,
+                    "the member has been permanently removed from the cluster"
+                );
+                Ok(Waited::Ended(Ended::Removed))
+            }
+            fault = self.raft.fault() => Err(fault.into()),
+            withdrawal = self.guard(config) => Ok(Waited::Withdrawn(withdrawal)),
+            never = work => match never {},
+        }
+    }
+
+    /// Resolves if the corruption check is enabled and finds that this member has diverged.
+    async fn guard(&self, config: &Config) -> Withdrawal {
+        match config.corruption.guard {
+            Some(period) => self.checker.guard(period).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Runs the enabled checks that raise the CORRUPT alarm.
+    async fn alarm(&self, config: &Config) -> Infallible {
+        let periodic = async {
+            if let Some(period) = config.corruption.alarm {
+                self.checker.alarm_every(period).await;
+            }
+        };
+        let after_compactions = async {
+            if let Some(period) = config.corruption.after_compactions {
+                self.checker.alarm_after_compactions(period).await;
+            }
+        };
+        tokio::join!(periodic, after_compactions);
+        std::future::pending().await
+    }
+
+    /// Runs auto-compaction, if it is enabled.
+    async fn compact(&self, config: &Config) -> Infallible {
+        if let Some(mode) = config.auto_compaction {
+            let store = self.state.store().clone();
+            compactor::run(mode, self.raft.clone(), store, Arc::clone(&self.clock)).await;
+        }
+        std::future::pending().await
+    }
+
+    /// Ends the watch and health streams, which would otherwise keep their connections open.
+    pub(super) fn close_streams(&self) {
+        self.hub.close();
+        self.draining.cancel();
+    }
+
+    /// Resolves when the member is connected to neither a leader nor a quorum, so no write can complete.
+    pub(super) async fn wait_for_isolation(&self, poll_interval: Duration) {
+        loop {
+            tokio::time::sleep(poll_interval).await;
+            let (status, peers, members) = (self.raft.status(), self.raft.peers(), self.state.members());
+            let is_connected = |id| peers.iter().any(|peer| peer.id == id && peer.active_since.is_some());
+            let reachable = members.voters().filter(|voter| voter.id == status.me || is_connected(voter.id));
+            if !status.leader.is_some_and(is_connected) && reachable.count() <= members.voters().count() / 2 {
+                return;
+            }
+        }
+    }
+}
+
+fn link(peer: &raft::PeerState) -> Link {
+    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    let measured = peer.usual_round_trip.zip(peer.clock).map(|(round_trip, clock)| Measured {
+        round_trip_micros: micros(round_trip),
+        for_seconds: peer.measured_for.as_secs(),
+        clock_ahead_micros: clock.ahead_micros,
+        clock_error_micros: micros(clock.error),
+    });
+    let up = peer.active_since.is_some();
+    Link { member: peer.id.to_string(), up, settled: peer.is_settled(), measured }
+}
+
+/// Returns a separate resolver, because Raft has its own runtime.
+fn names_of_peers(config: &Config) -> raft::Names {
+    let names = Names::asking(config.name_servers.iter().copied());
+    raft::Names::by(move |name| {
+        let names = names.clone();
+        async move { names.addresses(&name).await }
+    })
+}
