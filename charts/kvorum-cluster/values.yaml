@@ -35,7 +35,7 @@ corruptionCheck:
 
 storage:
   size: 5Gi
-  # Defaults to the default StorageClass. Immutable.
+  # Defaults to the default StorageClass. Changing it replaces the members one at a time.
   className: ""
   retention:
     # Retain or Delete

@@ -2,14 +2,11 @@ apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
 metadata:
   name: {{ default .Release.Name .Values.nameOverride }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
-    helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-    app.kubernetes.io/instance: {{ .Release.Name }}
-    app.kubernetes.io/managed-by: {{ .Release.Service }}
-    {{- with .Values.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- $chart := printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+    {{- $defaults := dict "helm.sh/chart" $chart "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/managed-by" .Release.Service }}
+    {{- mergeOverwrite $defaults (default dict .Values.labels) | toYaml | nindent 4 }}
   {{- with .Values.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -35,7 +32,7 @@ spec:
   storage:
     size: {{ .Values.storage.size | quote }}
     {{- with .Values.storage.className }}
-    className: {{ . }}
+    className: {{ . | quote }}
     {{- end }}
     retention:
       {{- toYaml .Values.storage.retention | nindent 6 }}

@@ -21,19 +21,27 @@
 
 {{- define "kvorum.selector" -}}
 app.kubernetes.io/name: {{ include "kvorum.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{- define "kvorum.labels" -}}
+{{- define "kvorum.defaultLabels" -}}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-{{ include "kvorum.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/component: operator
 app.kubernetes.io/part-of: kvorum
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
-{{- end }}
+{{- end -}}
+
+{{/* Called with (list root extraLabels). User labels override the defaults, but not the selector. */}}
+{{- define "kvorum.mergeLabels" -}}
+{{- $root := index . 0 -}}
+{{- $defaults := include "kvorum.defaultLabels" $root | fromYaml -}}
+{{- $selector := include "kvorum.selector" $root | fromYaml -}}
+{{- mergeOverwrite $defaults (default dict $root.Values.commonLabels) (default dict (index . 1)) $selector | toYaml -}}
+{{- end -}}
+
+{{- define "kvorum.labels" -}}
+{{- include "kvorum.mergeLabels" (list . dict) -}}
 {{- end -}}
 
 {{- define "kvorum.serviceAccount" -}}

@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "kvorum.fullname" . }}
-  namespace: {{ include "kvorum.namespace" . }}
+  namespace: {{ include "kvorum.namespace" . | quote }}
   labels:
     {{- include "kvorum.labels" . | nindent 4 }}
 spec:
@@ -13,10 +13,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "kvorum.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "kvorum.mergeLabels" (list . .Values.podLabels) | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -28,7 +25,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
+      priorityClassName: {{ . | quote }}
       {{- end }}
       # Allows time to finish the current reconcile and release the Lease.
       terminationGracePeriodSeconds: 30

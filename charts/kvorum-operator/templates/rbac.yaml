@@ -6,7 +6,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ include "kvorum.fullname" $ }}
-  namespace: {{ . }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "kvorum.labels" $ | nindent 4 }}
 rules:
@@ -16,7 +16,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ include "kvorum.fullname" $ }}
-  namespace: {{ . }}
+  namespace: {{ . | quote }}
   labels:
     {{- include "kvorum.labels" $ | nindent 4 }}
 roleRef:
@@ -26,7 +26,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "kvorum.serviceAccount" $ }}
-    namespace: {{ include "kvorum.namespace" $ }}
+    namespace: {{ include "kvorum.namespace" $ | quote }}
 {{- end }}
 {{- else }}
 apiVersion: rbac.authorization.k8s.io/v1
@@ -51,7 +51,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "kvorum.serviceAccount" $ }}
-    namespace: {{ include "kvorum.namespace" $ }}
+    namespace: {{ include "kvorum.namespace" $ | quote }}
 {{- end }}
 {{- if .Values.rbac.nodes }}
 ---
@@ -86,7 +86,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "kvorum.serviceAccount" $ }}
-    namespace: {{ include "kvorum.namespace" $ }}
+    namespace: {{ include "kvorum.namespace" $ | quote }}
 {{- end }}
 ---
 # Leader election in the operator's namespace.
@@ -94,7 +94,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ include "kvorum.fullname" . }}-lease
-  namespace: {{ include "kvorum.namespace" . }}
+  namespace: {{ include "kvorum.namespace" . | quote }}
   labels:
     {{- include "kvorum.labels" . | nindent 4 }}
 rules:
@@ -106,7 +106,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ include "kvorum.fullname" . }}-lease
-  namespace: {{ include "kvorum.namespace" . }}
+  namespace: {{ include "kvorum.namespace" . | quote }}
   labels:
     {{- include "kvorum.labels" . | nindent 4 }}
 roleRef:
@@ -116,7 +116,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "kvorum.serviceAccount" $ }}
-    namespace: {{ include "kvorum.namespace" $ }}
+    namespace: {{ include "kvorum.namespace" $ | quote }}
 {{- if .Values.rbac.aggregate }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

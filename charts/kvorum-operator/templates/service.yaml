@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kvorum.fullname" . }}-metrics
-  namespace: {{ include "kvorum.namespace" . }}
+  namespace: {{ include "kvorum.namespace" . | quote }}
   labels:
     {{- include "kvorum.labels" . | nindent 4 }}
   {{- with .Values.metrics.service.annotations }}

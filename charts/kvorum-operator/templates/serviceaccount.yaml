@@ -3,7 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "kvorum.serviceAccount" . }}
-  namespace: {{ include "kvorum.namespace" . }}
+  namespace: {{ include "kvorum.namespace" . | quote }}
   labels:
     {{- include "kvorum.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
