@@ -12,13 +12,13 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: kvorum-operator
-  namespace: kvorum-system
+  namespace: "kvorum-system"
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 automountServiceAccountToken: true
 
 ---
@@ -816,7 +816,9 @@ spec:
                     maxProperties: 32
                     type: object
                   env:
-                    description: Extra environment variables for the server. Changing it triggers a rolling update.
+                    description: |-
+                      Extra environment variables for the server. Variables for flags that the operator sets, such as
+                      `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
                     items:
                       description: EnvVar represents an environment variable present in a Container.
                       properties:
@@ -922,8 +924,52 @@ spec:
                     - messageExpression: '''spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(variable, variable.name == ''ETCD_FORCE_NEW_CLUSTER'')'
+                    - message: 'spec.pod.env sets ETCD_NAME: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_NAME'')'
+                    - message: 'spec.pod.env sets ETCD_DATA_DIR: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_DATA_DIR'')'
+                    - message: 'spec.pod.env sets ETCD_WAL_DIR: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_WAL_DIR'')'
+                    - message: 'spec.pod.env sets ETCD_CONFIG_FILE: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_CONFIG_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_URLS: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_CLIENT_URLS'')'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_PEER_URLS: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_PEER_URLS'')'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_METRICS_URLS: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_METRICS_URLS'')'
+                    - message: 'spec.pod.env sets ETCD_ADVERTISE_CLIENT_URLS: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_ADVERTISE_CLIENT_URLS'')'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_ADVERTISE_PEER_URLS: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_ADVERTISE_PEER_URLS'')'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER'')'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER_STATE: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER_STATE'')'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER_TOKEN: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER_TOKEN'')'
+                    - message: 'spec.pod.env sets KVORUM_HOLD: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''KVORUM_HOLD'')'
+                    - message: 'spec.pod.env sets KVORUM_RECOVER: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''KVORUM_RECOVER'')'
+                    - message: 'spec.pod.env sets ETCD_HEARTBEAT_INTERVAL: remove it and set spec.timing.heartbeatIntervalMs instead'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_HEARTBEAT_INTERVAL'')'
+                    - message: 'spec.pod.env sets ETCD_ELECTION_TIMEOUT: remove it and set spec.timing.electionTimeoutMs instead'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_ELECTION_TIMEOUT'')'
+                    - message: 'spec.pod.env sets ETCD_SNAPSHOT_COUNT: remove it and set spec.snapshotCount instead'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_SNAPSHOT_COUNT'')'
+                    - message: 'spec.pod.env sets ETCD_AUTO_COMPACTION_MODE: remove it and set spec.autoCompaction.mode instead'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_COMPACTION_MODE'')'
+                    - message: 'spec.pod.env sets ETCD_AUTO_COMPACTION_RETENTION: remove it and set spec.autoCompaction.retention instead'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_COMPACTION_RETENTION'')'
+                    - message: 'spec.pod.env sets KVORUM_CORRUPTION_CHECK_TIME: remove it and set spec.corruptionCheck.intervalSeconds instead'
+                      rule: '!self.exists(variable, variable.name == ''KVORUM_CORRUPTION_CHECK_TIME'')'
+                    - message: 'spec.pod.env sets KVORUM_MANAGED_MEMBERSHIP: remove it and set spec.membership instead'
+                      rule: '!self.exists(variable, variable.name == ''KVORUM_MANAGED_MEMBERSHIP'')'
                   extraArgs:
-                    description: Extra server arguments, appended after the operator's. Changing it triggers a rolling update.
+                    description: |-
+                      Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or
+                      data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -934,6 +980,11 @@ spec:
                     - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(argument, argument.matches(''^--?force-new-cluster(=|$)''))'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)''))[0]])'
+                      optionalOldSelf: true
+                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'))
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))'
                   imagePullSecrets:
                     description: Secrets for pulling the image. Changing it triggers a rolling update.
                     items:
@@ -966,7 +1017,9 @@ spec:
                     nullable: true
                     type: string
                   resources:
-                    description: CPU and memory requests and limits of each member. Changing it triggers a rolling update.
+                    description: |-
+                      CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because
+                      unquoted fractions are rejected. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       claims:
@@ -992,12 +1045,14 @@ spec:
                       limits:
                         additionalProperties:
                           description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                           x-kubernetes-int-or-string: true
                         description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
                           description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                           x-kubernetes-int-or-string: true
                         description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
@@ -1257,7 +1312,9 @@ spec:
                 description: Persistent storage. Each member has one PVC.
                 properties:
                   className:
-                    description: StorageClass of the PVCs. Defaults to the Kubernetes default class. Immutable.
+                    description: |-
+                      StorageClass of the PVCs. Defaults to the Kubernetes default class. Setting another class replaces the
+                      members one at a time, instead of a rolling update. Unsetting it affects only new members.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1310,26 +1367,19 @@ spec:
                   size:
                     default: 5Gi
                     description: |-
-                      Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi` and cannot be decreased. An increase
-                      expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members.
-                      Changing it does not trigger a rolling update.
+                      Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least
+                      `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise
+                      applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which
+                      raises the space quota.
                     maxLength: 20
                     minLength: 1
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.storage.size is '' + self + '': volumes cannot shrink; use '' + oldSelf + '' or more'''
-                      reason: FieldValueInvalid
-                      rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
-                    - messageExpression: '''spec.storage.size is '' + self + '': must be greater than zero, such as 8Gi'''
-                      reason: FieldValueInvalid
-                      rule: quantity(self).isGreaterThan(quantity('0'))
+                    - messageExpression: '''spec.storage.size is '' + self + '': must be at least 64Mi, such as 8Gi'''
+                      optionalOldSelf: true
+                      rule: quantity(self).compareTo(quantity('64Mi')) >= 0 || (oldSelf.hasValue() && self == oldSelf.value())
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .className
-                  messageExpression: '''spec.storage.className is '' + (has(self.className) ? self.className : ''not set'') + '': the field is immutable; revert it to '' + (has(oldSelf.className) ? oldSelf.className : ''no value'')'
-                  reason: FieldValueForbidden
-                  rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
               timing:
                 default:
                   electionTimeoutMs: 1000
@@ -1747,6 +1797,11 @@ spec:
                 - null
                 nullable: true
                 type: string
+              provisionedSize:
+                description: The last `spec.storage.size` that all bound PVCs reached. You can revert the size down to this value.
+                maxLength: 20
+                nullable: true
+                type: string
               quarantined:
                 description: Retained PVCs of replaced members, oldest first.
                 items:
@@ -2125,6 +2180,9 @@ spec:
         - messageExpression: '''metadata.name is '' + self.metadata.name + '': must be a DNS label (lowercase letters, digits and dashes, starting with a letter)'''
           reason: FieldValueInvalid
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.storage.size
+          messageExpression: '''spec.storage.size is %s: volumes cannot shrink; use %s or more''.format([self.spec.storage.size, oldSelf.status.provisionedSize])'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) || self.spec.storage.size == oldSelf.spec.storage.size || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize)) >= 0'
     served: true
     storage: true
     subresources:
@@ -2140,11 +2198,11 @@ kind: ClusterRole
 metadata:
   name: kvorum-operator
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -2172,11 +2230,11 @@ kind: ClusterRole
 metadata:
   name: kvorum-operator-nodes
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -2194,11 +2252,11 @@ kind: ClusterRole
 metadata:
   name: kvorum-operator-view
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -2213,11 +2271,11 @@ kind: ClusterRole
 metadata:
   name: kvorum-operator-edit
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -2231,11 +2289,11 @@ kind: ClusterRoleBinding
 metadata:
   name: kvorum-operator
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -2243,7 +2301,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: kvorum-operator
-    namespace: kvorum-system
+    namespace: "kvorum-system"
 
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2251,11 +2309,11 @@ kind: ClusterRoleBinding
 metadata:
   name: kvorum-operator-nodes
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -2263,7 +2321,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: kvorum-operator
-    namespace: kvorum-system
+    namespace: "kvorum-system"
 
 ---
 # Leader election in the operator's namespace.
@@ -2271,13 +2329,13 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: kvorum-operator-lease
-  namespace: kvorum-system
+  namespace: "kvorum-system"
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -2288,13 +2346,13 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: kvorum-operator-lease
-  namespace: kvorum-system
+  namespace: "kvorum-system"
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -2302,24 +2360,24 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: kvorum-operator
-    namespace: kvorum-system
+    namespace: "kvorum-system"
 
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: kvorum-operator-metrics
-  namespace: kvorum-system
+  namespace: "kvorum-system"
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/instance: "kvorum-operator"
   ports:
     - name: metrics
       port: 8080
@@ -2330,27 +2388,27 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: kvorum-operator
-  namespace: kvorum-system
+  namespace: "kvorum-system"
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 spec:
   replicas: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: kvorum-operator
-      app.kubernetes.io/instance: kvorum-operator
+      app.kubernetes.io/instance: "kvorum-operator"
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: kvorum-operator
-        app.kubernetes.io/instance: kvorum-operator
-        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/component: operator
+        app.kubernetes.io/instance: kvorum-operator
+        app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
+        app.kubernetes.io/version: 0.2.0
     spec:
       serviceAccountName: kvorum-operator
       # Allows time to finish the current reconcile and release the Lease.
@@ -2427,11 +2485,11 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: kvorum-operator-deletion-protection
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -2453,11 +2511,11 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: kvorum-operator-even-size
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -2477,11 +2535,11 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: kvorum-operator-deletion-protection
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
@@ -2492,11 +2550,11 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: kvorum-operator-even-size
   labels:
-    app.kubernetes.io/name: kvorum-operator
-    app.kubernetes.io/instance: kvorum-operator
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: kvorum-operator
+    app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: kvorum-operator-even-size
   validationActions: [Warn]

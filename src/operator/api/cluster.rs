@@ -236,28 +236,20 @@ pub struct CorruptionCheck {
 /// Persistent storage of the members.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)")
-    .message(Message::Expression("'spec.storage.className is ' + (has(self.className) ? self.className : 'not set') + ': the field is immutable; revert it to ' + (has(oldSelf.className) ? oldSelf.className : 'no value')".into()))
-    .reason(Reason::FieldValueForbidden)
-    .field_path(".className"))]
 pub struct Storage {
-    /// Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi` and cannot be decreased. An increase
-    /// expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members.
-    /// Changing it does not trigger a rolling update.
+    /// Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least
+    /// `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise
+    /// applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which
+    /// raises the space quota.
     #[serde(default = "default_storage_size")]
     #[schemars(
         length(min = 1, max = 20),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$")
     )]
-    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity(oldSelf)) >= 0")
-        .message(Message::Expression("'spec.storage.size is ' + self + ': volumes cannot shrink; use ' + oldSelf + ' or more'".into()))
-        .reason(Reason::FieldValueInvalid),
-        validation = Rule::new("quantity(self).isGreaterThan(quantity('0'))")
-        .message(Message::Expression("'spec.storage.size is ' + self + ': must be greater than zero, such as 8Gi'".into()))
-        .reason(Reason::FieldValueInvalid))]
     pub size: String,
 
-    /// StorageClass of the PVCs. Defaults to the Kubernetes default class. Immutable.
+    /// StorageClass of the PVCs. Defaults to the Kubernetes default class. Setting another class replaces the
+    /// members one at a time, instead of a rolling update. Unsetting it affects only new members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
@@ -506,7 +498,8 @@ pub struct OwnRecords {}
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct PodSettings {
-    /// CPU and memory requests and limits of each member. Changing it triggers a rolling update.
+    /// CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because
+    /// unquoted fractions are rejected. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
@@ -556,7 +549,8 @@ pub struct PodSettings {
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
-    /// Extra environment variables for the server. Changing it triggers a rolling update.
+    /// Extra environment variables for the server. Variables for flags that the operator sets, such as
+    /// `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("!self.exists(variable, variable.name == 'ETCD_FORCE_NEW_CLUSTER')")
@@ -564,7 +558,8 @@ pub struct PodSettings {
         .reason(Reason::FieldValueInvalid))]
     pub env: Vec<EnvVar>,
 
-    /// Extra server arguments, appended after the operator's. Changing it triggers a rolling update.
+    /// Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or
+    /// data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = Rule::new("!self.exists(argument, argument.matches('^--?force-new-cluster(=|$)'))")

@@ -90,7 +90,7 @@ pub enum ConditionReason {
     ScalingIn,
     /// A rolling update is in progress.
     Rolling,
-    /// The rolling update stopped because the first updated member is unhealthy.
+    /// The rolling update stopped because the new Pod is rejected or the first updated member is unhealthy.
     Halted,
     /// A member's release is too old for the cluster.
     DowngradeRefused,
@@ -194,6 +194,14 @@ pub enum ConditionReason {
     MembersTooOld,
     /// `spec.featureLevel` is below the cluster's level, which cannot be lowered.
     FeatureLevelAlreadyRaised,
+    /// A member's Pod or PVC is rejected, cannot be scheduled or keeps failing.
+    MemberCannotStart,
+    /// A failed voter was removed, and its replacement does not vote yet.
+    VoterMissing,
+    /// The CORRUPT alarm is active, and all members refuse writes.
+    CorruptAlarm,
+    /// The client Service does not route to any member.
+    NoEndpoints,
 }
 
 /// Returns the JSON schema of the reasons that this release writes, for the API reference.

@@ -30,6 +30,7 @@ fn patch_schema(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     let versions = crd.spec.versions.iter_mut();
     for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
         bound_int32(root);
+        super::admission::add_rules(root);
         if let Some(status) = root.properties.as_mut().and_then(|fields| fields.get_mut("status")) {
             // Tools that wait for a rollout treat a resource without a status as finished.
             status.default = Some(JSON(serde_json::json!({ "observedGeneration": -1 })));

@@ -3,6 +3,8 @@
 //! Doc comments on fields become the CRD descriptions and docs/api-reference.md. A spec field states its
 //! purpose, unit and default, and whether changing it triggers a rolling update.
 
+#[doc(hidden)]
+pub mod admission;
 mod cluster;
 mod condition;
 mod crds;

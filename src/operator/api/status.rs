@@ -70,6 +70,11 @@ pub struct KvorumClusterStatus {
     #[schemars(length(max = 1024))]
     pub image: Option<String>,
 
+    /// The last `spec.storage.size` that all bound PVCs reached. You can revert the size down to this value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 20))]
+    pub provisioned_size: Option<String>,
+
     /// Current number of voting members, as reported by the scale subresource.
     #[serde(default)]
     pub replicas: i32,

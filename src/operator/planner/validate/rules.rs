@@ -1,5 +1,6 @@
-//! The twins of the CEL rules in `api::cluster`, word for word.
+//! Rust equivalents of the CRD's CEL rules, with the same messages.
 
+use kvorum_api::admission::{RESERVED_FLAGS, RESERVED_HINT, STORAGE_SIZE_MIN, reserved_variables};
 use kvorum_api::{
     AutoCompactionMode, Bootstrap, DiscoveryBootstrap, HEARTBEATS_PER_ELECTION_MIN, KvorumClusterSpec,
     NAME_CHARACTERS_MAX, PodSettings, SrvBootstrap,
@@ -52,12 +53,8 @@ pub(super) fn spec(spec: &KvorumClusterSpec) -> Vec<String> {
         AutoCompactionMode::Revision | AutoCompactionMode::Periodic => {}
     }
     let size = &spec.storage.size;
-    match quantity(size) {
-        None => wrong.push(format!("spec.storage.size is {size}: must be a quantity such as 8Gi")),
-        Some(bytes) if bytes <= 0.0 => {
-            wrong.push(format!("spec.storage.size is {size}: must be greater than zero, such as 8Gi"));
-        }
-        Some(_) => {}
+    if quantity(size).is_none() {
+        wrong.push(format!("spec.storage.size is {size}: must be a quantity such as 8Gi"));
     }
     let recovery = &spec.recovery;
     if let Some(source) = recovery.source.as_ref().filter(|source| recovery.treat_as_lost.contains(source)) {
@@ -70,12 +67,58 @@ pub(super) fn spec(spec: &KvorumClusterSpec) -> Vec<String> {
     wrong
 }
 
+/// Checks the rules that apply only to new or changed values. Reconciliation does not check them.
+pub(super) fn admission(spec: &KvorumClusterSpec, old: Option<&KvorumClusterSpec>) -> Vec<String> {
+    let mut errors = Vec::new();
+    let size = &spec.storage.size;
+    let too_small = quantity(size).zip(quantity(STORAGE_SIZE_MIN)).is_some_and(|(size, min)| size < min);
+    if too_small && old.is_none_or(|old| old.storage.size != *size) {
+        errors.push(format!("spec.storage.size is {size}: must be at least {STORAGE_SIZE_MIN}, such as 8Gi"));
+    }
+    if old.is_none_or(|old| old.pod.env != spec.pod.env) {
+        let is_set = |name: &str| spec.pod.env.iter().any(|variable| variable.name == name);
+        errors.extend(reserved_variables().filter(|(name, _)| is_set(name)).map(|(_, message)| message));
+    }
+    let mut added =
+        spec.pod.extra_args.iter().filter(|arg| old.is_none_or(|old| !old.pod.extra_args.contains(arg)));
+    if let Some(arg) = added.find(|arg| flag_name(arg).is_some_and(|name| RESERVED_FLAGS.contains(&name))) {
+        errors.push(format!("spec.pod.extraArgs contains {arg}: {RESERVED_HINT}"));
+    }
+    if old.is_none_or(|old| old.pod.resources != spec.pod.resources) {
+        errors.extend(resource_errors(&spec.pod));
+    }
+    errors
+}
+
+fn resource_errors(pod: &PodSettings) -> impl Iterator<Item = String> {
+    let lists = pod.resources.iter().flat_map(|all| [("limits", &all.limits), ("requests", &all.requests)]);
+    lists.flat_map(|(kind, amounts)| {
+        let invalid = amounts.iter().flatten().filter(|(_, amount)| !is_quantity(&amount.0));
+        invalid.map(move |(name, amount)| {
+            format!(
+                "spec.pod.resources.{kind}.{name} is {}: must be a quantity such as 1Gi or 500m",
+                amount.0
+            )
+        })
+    })
+}
+
+/// Returns whether `text` is a non-negative Kubernetes quantity.
+fn is_quantity(text: &str) -> bool {
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let is_exponent = suffix.strip_prefix(['e', 'E']).is_some_and(|power| power.parse::<i32>().is_ok());
+    let is_unit = matches!(suffix, "n" | "u" | "m") || quantity(&format!("1{suffix}")).is_some();
+    text[..text.len() - suffix.len()].parse::<f64>().is_ok() && (is_exponent || is_unit)
+}
+
+fn flag_name(argument: &str) -> Option<&str> {
+    argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'))?.split('=').next()
+}
+
 /// The rules for what users add to a member's process.
 fn pod(pod: &PodSettings) -> Vec<String> {
-    let flag = |argument: &String| {
-        let name = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-'));
-        name.and_then(|name| name.split('=').next()) == Some("force-new-cluster")
-    };
+    let flag = |argument: &String| flag_name(argument) == Some("force-new-cluster");
     let variable = pod.env.iter().any(|variable| variable.name == "ETCD_FORCE_NEW_CLUSTER");
     let sets = variable.then_some("env sets ETCD_FORCE_NEW_CLUSTER");
     let holds = pod.extra_args.iter().any(flag).then_some("extraArgs contains --force-new-cluster");
@@ -163,17 +206,6 @@ fn is_domain(domain: &str) -> bool {
 /// The rules for a spec that replaces another.
 pub(super) fn change(spec: &KvorumClusterSpec, old: &KvorumClusterSpec) -> Vec<String> {
     let mut wrong = Vec::new();
-    let (size, old_size) = (&spec.storage.size, &old.storage.size);
-    if let (Some(bytes), Some(old_bytes)) = (quantity(size), quantity(old_size))
-        && bytes < old_bytes
-    {
-        wrong.push(format!("spec.storage.size is {size}: volumes cannot shrink; use {old_size} or more"));
-    }
-    if spec.storage.class_name != old.storage.class_name {
-        let is = spec.storage.class_name.as_deref().unwrap_or("not set");
-        let was = old.storage.class_name.as_deref().unwrap_or("no value");
-        wrong.push(format!("spec.storage.className is {is}: the field is immutable; revert it to {was}"));
-    }
     if spec.bootstrap != old.bootstrap {
         let [is, was] = [spec, old].map(|spec| way(&spec.bootstrap));
         wrong.push(format!("spec.bootstrap is {is}: the field is immutable; revert it to {was}"));

@@ -105,6 +105,8 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
     let timing = |heartbeat, election| json!({ "timing": { "heartbeatIntervalMs": heartbeat, "electionTimeoutMs": election } });
     let size = |size: &str| json!({ "storage": { "size": size } });
     let class = |class: &str| json!({ "storage": { "className": class } });
+    let args = |args: &[&str]| json!({ "pod": { "extraArgs": args } });
+    let env = |name: &str| json!({ "pod": { "env": [{ "name": name, "value": "1" }] } });
     let bootstrap = |way: Value| json!({ "bootstrap": way });
     let token_url = |url: &str| json!({ "bootstrap": { "discovery": { "url": url } } });
     let compaction =
@@ -128,29 +130,36 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
                 "spec.autoCompaction.retention is 1h: with mode Revision it must be a number of revisions, such as 10000",
             ),
         ),
-        (None, size("0Gi"), Some("spec.storage.size is 0Gi: must be greater than zero, such as 8Gi")),
-        (Some(size("1Gi")), size("1Gi"), None),
+        (None, size("0Gi"), Some("spec.storage.size is 0Gi: must be at least 64Mi, such as 8Gi")),
+        (Some(size("1Gi")), size("5"), Some("spec.storage.size is 5: must be at least 64Mi, such as 8Gi")),
+        (Some(size("5")), size("5"), None),
         (Some(size("1Gi")), size("1.5Gi"), None),
+        (Some(size("500Gi")), size("64Mi"), None),
+        (Some(class("fast")), class("slow"), None),
+        (Some(class("fast")), json!({}), None),
+        (Some(json!({})), class("fast"), None),
+        (None, args(&["--snapshot-count=5", "--kvorum-hold-when-removed", "name"]), None),
         (
-            Some(size("1Gi")),
-            size("1G"),
-            Some("spec.storage.size is 1G: volumes cannot shrink; use 1Gi or more"),
+            None,
+            args(&["--data-dir=/a"]),
+            Some("spec.pod.extraArgs contains --data-dir=/a: the operator manages this setting; remove it"),
         ),
-        (Some(class("fast")), class("fast"), None),
+        (Some(args(&["--data-dir=/a"])), args(&["--data-dir=/a", "--log-level=debug"]), None),
         (
-            Some(class("fast")),
-            class("slow"),
-            Some("spec.storage.className is slow: the field is immutable; revert it to fast"),
+            Some(args(&["--data-dir=/a"])),
+            args(&["--data-dir=/a", "-name", "a"]),
+            Some("spec.pod.extraArgs contains -name: the operator manages this setting; remove it"),
+        ),
+        (None, env("ETCD_QUOTA_BACKEND_BYTES"), None),
+        (
+            None,
+            env("ETCD_SNAPSHOT_COUNT"),
+            Some("spec.pod.env sets ETCD_SNAPSHOT_COUNT: remove it and set spec.snapshotCount instead"),
         ),
         (
-            Some(class("fast")),
-            json!({}),
-            Some("spec.storage.className is not set: the field is immutable; revert it to fast"),
-        ),
-        (
-            Some(json!({})),
-            class("fast"),
-            Some("spec.storage.className is fast: the field is immutable; revert it to no value"),
+            None,
+            env("KVORUM_HOLD"),
+            Some("spec.pod.env sets KVORUM_HOLD: the operator manages this setting; remove it"),
         ),
         (None, bootstrap(json!({ "static": {} })), None),
         (None, bootstrap(json!({ "discovery": { "service": {} } })), None),
@@ -301,12 +310,39 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
     ]
 }
 
+/// Returns the CRD schema for kube's validator, which binds an optional `oldSelf` as a nullable value.
+fn cel_schema() -> Value {
+    let schema = crds().remove(0).spec.versions.remove(0).schema.and_then(|schema| schema.open_api_v3_schema);
+    let text = serde_json::to_string(&schema).expect("JSON");
+    let text = text.replace("oldSelf.hasValue()", "oldSelf != null").replace("oldSelf.value()", "oldSelf");
+    serde_json::from_str(&text).expect("JSON")
+}
+
+#[test]
+fn size_can_be_reverted_down_to_the_provisioned_size() {
+    let sized = |size: &str| with(json!({ "storage": { "size": size } }));
+    let mut old = sized("500Gi");
+    old["status"] = json!({ "provisionedSize": "1Gi" });
+    let check = |size| Validator::new().validate(&cel_schema(), &sized(size), Some(&old));
+    check("1Gi").expect("the volumes have this size");
+    let errors = check("1G").expect_err("the volumes are larger");
+    let messages: Vec<_> = errors.iter().map(|error| error.message.as_str()).collect();
+    assert_eq!(messages, ["spec.storage.size is 1G: volumes cannot shrink; use 1Gi or more"]);
+}
+
+#[test]
+fn stored_values_that_admission_rejects_are_still_reconciled() {
+    let mut observed = crate::observed::Observed::empty();
+    observed.spec.storage.size = "1Mi".to_owned();
+    observed.spec.pod.extra_args = vec!["--data-dir=/var/lib/kvorum/other".to_owned()];
+    assert_eq!(super::validate(&observed).err(), None);
+}
+
 #[test]
 fn rust_and_cel_say_the_same() {
-    let schema = crds().remove(0).spec.versions.remove(0).schema.and_then(|schema| schema.open_api_v3_schema);
-    let schema = serde_json::to_value(schema.expect("a schema")).expect("JSON");
+    let schema = cel_schema();
     for (old, new, said) in ruled() {
-        let old = old.map(|old| document(&with(old).to_string(), None).expect("the old spec is valid"));
+        let old = old.map(|old| serde_json::from_value::<KvorumCluster>(with(old)).expect("it parses"));
         let new = with(new);
         let ours = document(&new.to_string(), old.as_ref().map(|old| &old.spec));
         let ours = ours.map_or_else(|invalid| invalid.0, |_| Vec::new());
@@ -327,8 +363,7 @@ fn rust_and_cel_say_the_same() {
 #[test]
 fn names_become_dns_labels() {
     let long = "a".repeat(41);
-    let schema = crds().remove(0).spec.versions.remove(0).schema.and_then(|schema| schema.open_api_v3_schema);
-    let schema = serde_json::to_value(schema.expect("a schema")).expect("JSON");
+    let schema = cel_schema();
     for (name, good) in [
         ("db", true),
         ("a-1", true),
@@ -350,5 +385,19 @@ fn names_become_dns_labels() {
             .map(|errors| errors.iter().map(|error| error.message.clone()).collect())
             .unwrap_or_default();
         assert_eq!(theirs, ours, "{name}");
+    }
+}
+
+#[test]
+fn resource_amounts_must_be_quantities() {
+    let errors =
+        |amount| said_of(&with(json!({ "pod": { "resources": { "limits": { "memory": amount } } } })));
+    for valid in ["1Gi", "500m", ".5", "+1.5G", "1e9", "1E"] {
+        assert_eq!(errors(valid), [""; 0], "{valid}");
+    }
+    for invalid in ["1GB", "1gi", "-1", "Gi", "1 Gi", "1.2.3"] {
+        let message =
+            format!("spec.pod.resources.limits.memory is {invalid}: must be a quantity such as 1Gi or 500m");
+        assert_eq!(errors(invalid), [message]);
     }
 }

@@ -1,0 +1,138 @@
+//! Validation rules that apply only to new or changed values.
+//!
+//! Kvorum 0.1 accepted these values, so a stored resource may contain them. It must remain editable, and the
+//! operator must keep reconciling it. Kubernetes calls this validation ratcheting.
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    JSONSchemaProps, JSONSchemaPropsOrBool, ValidationRule,
+};
+
+/// The smallest `spec.storage.size`.
+pub const STORAGE_SIZE_MIN: &str = "64Mi";
+
+/// Flags that determine a member's identity, addresses, data location or recovery mode.
+pub const RESERVED_FLAGS: &[&str] = &[
+    "name",
+    "data-dir",
+    "wal-dir",
+    "config-file",
+    "listen-client-urls",
+    "listen-peer-urls",
+    "listen-metrics-urls",
+    "advertise-client-urls",
+    "initial-advertise-peer-urls",
+    "initial-cluster",
+    "initial-cluster-state",
+    "initial-cluster-token",
+    "kvorum-hold",
+    "kvorum-recover",
+];
+
+/// The explanation for a rejected reserved flag or variable.
+pub const RESERVED_HINT: &str = "the operator manages this setting; remove it";
+
+/// Flags that the operator derives from a spec field. `extraArgs` can override them, but a variable cannot:
+/// the server exits if both a flag and its variable are set.
+const FIELD_FLAGS: &[(&str, &str)] = &[
+    ("heartbeat-interval", "spec.timing.heartbeatIntervalMs"),
+    ("election-timeout", "spec.timing.electionTimeoutMs"),
+    ("snapshot-count", "spec.snapshotCount"),
+    ("auto-compaction-mode", "spec.autoCompaction.mode"),
+    ("auto-compaction-retention", "spec.autoCompaction.retention"),
+    ("kvorum-corruption-check-time", "spec.corruptionCheck.intervalSeconds"),
+    ("kvorum-managed-membership", "spec.membership"),
+];
+
+/// A non-negative Kubernetes quantity.
+const QUANTITY_PATTERN: &str = r"^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$";
+
+/// Returns each variable that `spec.pod.env` must not set, with its error message.
+pub fn reserved_variables() -> impl Iterator<Item = (String, String)> {
+    let reserved = RESERVED_FLAGS.iter().map(|flag| (*flag, RESERVED_HINT.to_owned()));
+    let fields =
+        FIELD_FLAGS.iter().map(|(flag, field)| (*flag, format!("remove it and set {field} instead")));
+    reserved.chain(fields).map(|(flag, hint)| {
+        let prefix = if flag.starts_with("kvorum-") { "" } else { "ETCD_" };
+        let name = format!("{prefix}{}", flag.to_uppercase().replace('-', "_"));
+        let message = format!("spec.pod.env sets {name}: {hint}");
+        (name, message)
+    })
+}
+
+/// Adds the rules to the schema of the whole resource.
+pub(crate) fn add_rules(root: &mut JSONSchemaProps) {
+    let rules = [
+        (&[][..], vec![shrink_rule()]),
+        (&["spec", "storage", "size"], vec![minimum_size_rule()]),
+        (&["spec", "pod", "extraArgs"], flag_rules()),
+        (&["spec", "pod", "env"], variable_rules()),
+    ];
+    for (path, rules) in rules {
+        field(root, path).x_kubernetes_validations.get_or_insert_default().extend(rules);
+    }
+    for kind in ["limits", "requests"] {
+        let values = &mut field(root, &["spec", "pod", "resources", kind]).additional_properties;
+        if let Some(JSONSchemaPropsOrBool::Schema(quantity)) = values {
+            quantity.pattern = Some(QUANTITY_PATTERN.to_owned());
+        }
+    }
+}
+
+fn field<'a>(root: &'a mut JSONSchemaProps, path: &[&str]) -> &'a mut JSONSchemaProps {
+    path.iter().fold(root, |schema, name| {
+        schema.properties.as_mut().and_then(|fields| fields.get_mut(*name)).expect("the spec has this field")
+    })
+}
+
+fn rule(rule: impl Into<String>, message_expression: impl Into<String>) -> ValidationRule {
+    ValidationRule {
+        rule: rule.into(),
+        message_expression: Some(message_expression.into()),
+        ..ValidationRule::default()
+    }
+}
+
+/// A size that was never provisioned can be reverted. A smaller one might not fit the existing data.
+fn shrink_rule() -> ValidationRule {
+    let rule = rule(
+        "!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) \
+         || self.spec.storage.size == oldSelf.spec.storage.size \
+         || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize)) >= 0",
+        "'spec.storage.size is %s: volumes cannot shrink; use %s or more'\
+         .format([self.spec.storage.size, oldSelf.status.provisionedSize])",
+    );
+    ValidationRule { field_path: Some(".spec.storage.size".to_owned()), ..rule }
+}
+
+fn minimum_size_rule() -> ValidationRule {
+    let rule = rule(
+        format!(
+            "quantity(self).compareTo(quantity('{STORAGE_SIZE_MIN}')) >= 0 \
+             || (oldSelf.hasValue() && self == oldSelf.value())"
+        ),
+        format!("'spec.storage.size is ' + self + ': must be at least {STORAGE_SIZE_MIN}, such as 8Gi'"),
+    );
+    ValidationRule { optional_old_self: Some(true), ..rule }
+}
+
+/// A new list and a changed list have separate rules, so that the cost estimate knows the old list's length.
+fn flag_rules() -> Vec<ValidationRule> {
+    let reserved = format!("arg.matches('^--?({})(=|$)')", RESERVED_FLAGS.join("|"));
+    let added = format!("{reserved} && !(arg in oldSelf)");
+    let message = |filter: &str| {
+        format!("'spec.pod.extraArgs contains %s: {RESERVED_HINT}'.format([self.filter(arg, {filter})[0]])")
+    };
+    let on_create = rule(format!("oldSelf.hasValue() || !self.exists(arg, {reserved})"), message(&reserved));
+    let on_update = rule(format!("!self.exists(arg, {added})"), message(&added));
+    vec![ValidationRule { optional_old_self: Some(true), ..on_create }, on_update]
+}
+
+/// The API server skips these rules while the list is unchanged.
+fn variable_rules() -> Vec<ValidationRule> {
+    let rules = reserved_variables().map(|(name, message)| ValidationRule {
+        rule: format!("!self.exists(variable, variable.name == '{name}')"),
+        message: Some(message),
+        ..ValidationRule::default()
+    });
+    rules.collect()
+}
