@@ -7,7 +7,7 @@ use kvorum_api::{
     PendingChange,
 };
 
-use super::{Outcome, Verdict, data, feature_level, network};
+use super::{Outcome, Verdict, data, diagnosis, feature_level, network};
 use crate::names::REPLACE;
 use crate::observed::{Answer, Disk, Observed, ProcessState, told_dispute};
 use crate::plan::{Roster, Seat};
@@ -31,6 +31,7 @@ pub(super) fn conditions(
         (ConditionStatus::False, ..) if data_differs.1 == ConditionReason::NoMajority => data_differs.clone(),
         degraded => degraded,
     };
+    let degraded = diagnosis::diagnose(observed, roster, outcome, degraded);
     let ready = ready(observed, roster, outcome, pending, [&available, &progressing, &degraded]);
     let quorum_lost = quorum_lost(&available);
     let verdicts = [
@@ -162,6 +163,7 @@ fn progressing(outcome: Outcome<'_>) -> Verdict {
         (OperationKind::Roll, _) => ConditionReason::Rolling,
         (OperationKind::Restore, _) => ConditionReason::RestoringMember,
         (OperationKind::Replace, _) => ConditionReason::Replacing,
+        (OperationKind::Recover, _) if awaits_confirmation(plan) => ConditionReason::AwaitingConfirmation,
         (OperationKind::Recover, _) => ConditionReason::Rebuilding,
         (OperationKind::Maintain, _) => ConditionReason::Maintaining,
         (OperationKind::Hibernate, _) => ConditionReason::Hibernating,
@@ -169,6 +171,10 @@ fn progressing(outcome: Outcome<'_>) -> Verdict {
         (OperationKind::Delete, _) => ConditionReason::Deleting,
     };
     (ConditionStatus::True, reason, message)
+}
+
+fn awaits_confirmation(plan: &Plan) -> bool {
+    matches!(plan.reason, Reason::Recover { stage: RecoveryStage::Planned, .. })
 }
 
 fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdict) -> Verdict {
@@ -211,19 +217,12 @@ fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdi
 
 fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
     let degraded = |reason, message: String| (ConditionStatus::True, reason, message);
-    if let Some(seat) = roster.seats.iter().find(|seat| seat.disk.is_none() && seat.listed.started()) {
-        return degraded(ConditionReason::DiskMissing, format!("the volume of {} is missing", seat.name));
+    if roster.observed.told().any(|(_, member)| member.corrupt) {
+        let message = "the CORRUPT alarm is active and the cluster rejects writes: replace the member that \
+             `etcdctl alarm list` names if its data differs, then run `etcdctl alarm disarm`";
+        return degraded(ConditionReason::CorruptAlarm, message.to_owned());
     }
-    let doomed = |seat: &&Seat<'_>| {
-        seat.disk.is_some_and(Disk::is_leaving)
-            && roster.observed.asked_to_move().as_ref() != Some(&seat.name)
-            && plan.member.as_ref() != Some(&seat.name)
-    };
-    if let Some(Seat { name, .. }) = roster.seats.iter().find(doomed) {
-        let message = format!(
-            "PVC {name} is Terminating and will be deleted when its Pod stops; annotate the resource \
-             with {REPLACE}={name} to replace the member first"
-        );
+    if let Some(message) = missing_volumes(roster, plan) {
         return degraded(ConditionReason::DiskMissing, message);
     }
     if !roster.foreign.is_empty() {
@@ -242,6 +241,33 @@ fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
         };
     }
     degraded(ConditionReason::MemberUnhealthy, Reason::MemberUnhealthy { members: unhealthy }.to_string())
+}
+
+/// Names all members whose volume is missing or being deleted.
+fn missing_volumes(roster: &Roster<'_>, plan: &Plan) -> Option<String> {
+    let names = |matches: &dyn Fn(&Seat<'_>) -> bool| -> Vec<String> {
+        roster.seats.iter().filter(|seat| matches(seat)).map(|seat| seat.name.to_string()).collect()
+    };
+    let missing = names(&|seat| seat.disk.is_none() && seat.listed.started());
+    let terminating = names(&|seat| {
+        seat.disk.is_some_and(Disk::is_leaving)
+            && roster.observed.asked_to_move().as_ref() != Some(&seat.name)
+            && plan.member.as_ref() != Some(&seat.name)
+    });
+    Some(match (missing.as_slice(), terminating.as_slice()) {
+        ([], []) => return None,
+        ([], [name]) => format!(
+            "PVC {name} is Terminating and will be deleted when its Pod stops; annotate the resource \
+             with {REPLACE}={name} to replace the member first"
+        ),
+        ([], [first, ..]) => format!(
+            "PVCs {} are Terminating and will be deleted when their Pods stop; annotate the resource \
+             with {REPLACE}={first}, then replace the others one at a time",
+            terminating.join(", ")
+        ),
+        ([name], _) => format!("the volume of {name} is missing"),
+        _ => format!("the volumes of {} are missing", missing.join(", ")),
+    })
 }
 
 fn foreign(roster: &Roster<'_>) -> String {
@@ -356,6 +382,9 @@ fn ready(
     if available.0 == ConditionStatus::Unknown {
         return available.clone();
     }
+    if progressing.1 == ConditionReason::AwaitingConfirmation {
+        return not_ready(progressing);
+    }
     if degraded.0 == ConditionStatus::True {
         return not_ready(degraded);
     }
@@ -364,6 +393,9 @@ fn ready(
     }
     if available.0 != ConditionStatus::True {
         return not_ready(available);
+    }
+    if let Some(message) = diagnosis::no_endpoints(observed) {
+        return (ConditionStatus::False, ConditionReason::NoEndpoints, message);
     }
     let wanted = usize::try_from(observed.spec.replicas).unwrap_or_default();
     let complete =

@@ -17,7 +17,7 @@ use crate::plan::{Kept, Roster, Seat, kept, unreachable_since};
 use crate::settings::Settings;
 use crate::step::Step;
 use crate::timing;
-use crate::validate::Validated;
+use crate::validate::{Validated, bytes};
 
 /// Every member that is listed, runs, is about to by this step, or ran and may come back. Without a list, what was
 /// last published of role and identity stands: not to be heard is not to be gone.
@@ -182,6 +182,36 @@ fn disk(kept: &Kept<'_>) -> Quarantined {
     }
 }
 
+/// Returns `spec.storage.size` once all members' bound PVCs have reached it, and the previous value until then.
+pub(super) fn provisioned_size(observed: &Observed) -> Option<String> {
+    observed.cluster_id()?;
+    let size = &observed.spec.storage.size;
+    let disks = observed.processes.keys().filter_map(|name| observed.disks.get(name));
+    let reached = disks.filter_map(|disk| {
+        let claim = disk.claim.as_ref().filter(|claim| claim.ever_bound)?;
+        Some(disk.smaller.is_none() && claim.requested_bytes >= bytes(size)? as u64)
+    });
+    match reached.reduce(|all, reached| all && reached) {
+        Some(true) => Some(size.clone()),
+        _ => observed.status.provisioned_size.clone(),
+    }
+}
+
+/// Returns the storage fields that need a restart or a replacement of the member, with their desired values.
+fn outdated_storage<'a>(
+    observed: &'a Observed,
+    name: &MemberName,
+) -> impl Iterator<Item = (&'static str, &'a String)> {
+    let (storage, disk) = (&observed.spec.storage, observed.disks.get(name));
+    let claim = disk.and_then(|disk| disk.claim.as_ref());
+    let class =
+        storage.class_name.as_ref().filter(|_| claim.is_some_and(|claim| claim.class != storage.class_name));
+    let needs_restart = observed.processes.get(name).is_some_and(|process| process.quota_outdated)
+        && disk.is_some_and(|disk| disk.smaller.is_none());
+    let size = needs_restart.then_some(("spec.storage.size", &storage.size));
+    class.map(|class| ("spec.storage.className", class)).into_iter().chain(size)
+}
+
 /// Field by field, who does not have it yet, and why where that does not come by itself.
 pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec<PendingChange> {
     let mut changes: BTreeMap<(&str, String, Option<String>), Vec<String>> = BTreeMap::new();
@@ -191,6 +221,9 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
     for (name, process) in &observed.processes {
         if process.state.is_stopping() {
             continue;
+        }
+        for (field, wanted) in outdated_storage(observed, name) {
+            changes.entry((field, format!("{wanted:?}"), None)).or_default().push(name.to_string());
         }
         for (field, wanted) in in_the_end.differences(&process.settings) {
             changes.entry((field, wanted.to_owned(), None)).or_default().push(name.to_string());

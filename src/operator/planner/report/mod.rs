@@ -3,6 +3,7 @@
 
 mod conditions;
 mod data;
+mod diagnosis;
 mod feature_level;
 mod history;
 mod members;
@@ -36,6 +37,27 @@ pub struct Report {
     pub status: KvorumClusterStatus,
     /// Set for each step, and when the reason for waiting changes.
     pub event: Option<Event>,
+}
+
+impl Report {
+    /// Returns a Warning for each problem that `previous` did not show and [`Report::event`] does not cover.
+    #[doc(hidden)]
+    pub fn warnings(&self, previous: &[Condition]) -> Vec<Event> {
+        let is_problem = |condition: &&Condition| match condition.kind {
+            ConditionType::Degraded | ConditionType::QuorumLost => condition.status == ConditionStatus::True,
+            ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,
+            _ => false,
+        };
+        let mut warnings: Vec<Event> = Vec::new();
+        for problem in self.status.conditions.iter().filter(is_problem) {
+            let reason = format!("{:?}", problem.reason);
+            let is_known = previous.iter().filter(is_problem).any(|old| old.message == problem.message);
+            if !is_known && self.event.iter().chain(&warnings).all(|event| event.reason != reason) {
+                warnings.push(Event { warning: true, reason, note: problem.message.clone() });
+            }
+        }
+        warnings
+    }
 }
 
 /// A Kubernetes event on the cluster.
@@ -105,6 +127,7 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
             .and_then(|level| level.0.try_into().ok())
             .filter(|_| !given_up),
         image: observed.status.image.clone(),
+        provisioned_size: members::provisioned_size(observed),
         replicas: members::voters(&members, roster.as_ref()),
         ready_members: Some(format!("{ready}/{}", observed.spec.replicas)),
         selector: Some(selector(&observed.cluster.name)),
@@ -261,7 +284,11 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
             Step::Nothing => ("Waiting".to_owned(), format!("{}{waits}", plan.reason)),
             step => (step.kind().to_owned(), format!("{step}: {}{waits}", plan.reason)),
         };
-        return Some(Event { warning: halted, reason, note });
+        let needs_user = matches!(plan.waiting_on, Some(WaitingOn::Person { .. } | WaitingOn::Retry { .. }));
+        // The servers routinely refuse a membership change until their connections are stable.
+        let failed =
+            matches!(outcome, Outcome::Planned { failed: Some(_), .. }) && !plan.step.changes_membership();
+        return Some(Event { warning: halted || needs_user || failed, reason, note });
     }
     let ready = |status: &KvorumClusterStatus| {
         let held = status.conditions.iter().find(|held| held.kind == ConditionType::Ready);
@@ -271,6 +298,10 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
     let unchanged = ready(&observed.status).is_some_and(|(was, why, _)| (was, why) == (held, reason));
     // Upkeep that nobody asked for is no news once it is done.
     if unchanged && before.is_none_or(|before| before.kind == OperationKind::Maintain) {
+        return None;
+    }
+    // Endpoints normally lag behind new Pods. A lasting gap raises a warning through Degraded.
+    if reason == ConditionReason::NoEndpoints {
         return None;
     }
     Some(Event { warning: held != ConditionStatus::True, reason: format!("{reason:?}"), note: message })

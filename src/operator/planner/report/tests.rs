@@ -1,6 +1,7 @@
 //! What users are told, in a few looks at a cluster.
 
 mod data;
+mod diagnosis;
 mod network;
 
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         last: LogIndex(10),
         applied: LogIndex(10),
         no_space: false,
+        corrupt: false,
         position: None,
         epoch: None,
         feature_level: None,
@@ -60,6 +62,8 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
     let process = |name: &MemberName| Process {
         state: ProcessState::Running,
         tried_again: false,
+        created: None,
+        quota_outdated: false,
         settings: Settings::default(),
         holds: false,
         ask_at: Some(addressing.client_url(name)),

@@ -1,0 +1,98 @@
+//! Adds platform-level causes to the Degraded condition, whichever step the planner has chosen.
+
+use std::collections::BTreeMap;
+
+use jiff::SignedDuration;
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType};
+
+use super::{Outcome, Verdict};
+use crate::observed::{Observed, Process, ProcessState};
+use crate::plan::Roster;
+use crate::step::Step;
+
+/// Time for a new Pod to be scheduled and to stop failing before the cluster counts as degraded.
+const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(30);
+
+/// Time for a scheduled Pod to attach its volume and pull its image.
+const CREATION_GRACE: SignedDuration = SignedDuration::from_mins(5);
+
+/// Appends the causes to a true Degraded condition, or makes it true if the cluster is stuck.
+pub(super) fn diagnose(
+    observed: &Observed,
+    roster: Option<&Roster<'_>>,
+    outcome: Outcome<'_>,
+    degraded: Verdict,
+) -> Verdict {
+    let Outcome::Planned { plan, failed, .. } = outcome else { return degraded };
+    if observed.deleting || observed.spec.hibernate {
+        return degraded;
+    }
+    let is_degraded = degraded.0 == ConditionStatus::True;
+    let mut causes = member_causes(observed, is_degraded);
+    if causes.is_empty()
+        && matches!(plan.step, Step::Form { .. } | Step::Start(_) | Step::ServeDiscovery { .. })
+    {
+        causes.extend(failed.map(|error| (error, vec![format!("cannot {}", plan.step)])));
+    }
+    let causes = causes.into_iter().filter(|(cause, _)| !degraded.2.contains(cause));
+    let causes: Vec<_> = causes.map(|(cause, members)| format!("{}: {cause}", members.join(", "))).collect();
+    match (is_degraded, causes.is_empty()) {
+        (true, true) => degraded,
+        (true, false) => (degraded.0, degraded.1, format!("{}; {}", degraded.2, causes.join("; "))),
+        (false, false) => (ConditionStatus::True, ConditionReason::MemberCannotStart, causes.join("; ")),
+        (false, true) => roster
+            .and_then(|roster| missing_voter(roster).or_else(|| broken_service(observed)))
+            .unwrap_or(degraded),
+    }
+}
+
+/// Groups the members that cannot run by cause. A crash in a degraded cluster is reported without delay.
+fn member_causes(observed: &Observed, is_degraded: bool) -> BTreeMap<&str, Vec<String>> {
+    let stuck = observed.processes.iter().filter_map(|(name, process)| {
+        let cause = match &process.state {
+            ProcessState::Starting { detail } => {
+                let grace = if process.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
+                is_older(observed, process, grace).then_some(detail.as_str())
+            }
+            _ => process.down().filter(|_| is_degraded || is_older(observed, process, STARTUP_GRACE)),
+        };
+        Some((name, cause?))
+    });
+    let rejected = observed.start_failures.iter().filter(|(name, _)| !observed.processes.contains_key(*name));
+    let mut causes = BTreeMap::<_, Vec<_>>::new();
+    for (name, cause) in stuck.chain(rejected.map(|(name, error)| (name, error.as_str()))) {
+        causes.entry(cause).or_default().push(name.to_string());
+    }
+    causes
+}
+
+fn is_older(observed: &Observed, process: &Process, age: SignedDuration) -> bool {
+    process.created.is_some_and(|created| observed.now.duration_since(created) >= age)
+}
+
+/// Distinguishes a replacement from a scale-out: a voter has failed since the cluster was last ready.
+fn missing_voter(roster: &Roster<'_>) -> Option<Verdict> {
+    let Observed { status, spec, .. } = roster.observed;
+    let (voters, desired) = (roster.voters(), usize::try_from(spec.replicas).ok()?);
+    let ready = status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready)?;
+    let removed = status.replaced.iter().rfind(|replaced| !replaced.learner)?;
+    let is_recent = ready.status != ConditionStatus::True && removed.at >= ready.last_transition_time;
+    (is_recent && voters < desired).then(|| {
+        let message =
+            format!("the cluster has {voters} of {desired} voters until {} is replaced", removed.member);
+        (ConditionStatus::True, ConditionReason::VoterMissing, message)
+    })
+}
+
+fn broken_service(observed: &Observed) -> Option<Verdict> {
+    let is_overdue = observed.processes.values().all(|process| is_older(observed, process, STARTUP_GRACE));
+    let message = no_endpoints(observed).filter(|_| is_overdue)?;
+    let message = format!("{message}; check its selector and the readiness of the Pods");
+    Some((ConditionStatus::True, ConditionReason::NoEndpoints, message))
+}
+
+/// Returns a message if clients cannot connect through the Service.
+pub(super) fn no_endpoints(observed: &Observed) -> Option<String> {
+    (observed.client_endpoint_ready == Some(false))
+        .then(|| format!("Service {}-client has no ready endpoint", observed.cluster.name))
+}

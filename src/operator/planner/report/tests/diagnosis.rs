@@ -1,0 +1,82 @@
+//! Causes in conditions, and Warning events.
+
+use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Replaced};
+
+use super::{holds, look, told_of};
+use crate::observed::{Answer, DiskState, Observed, ProcessState};
+
+fn degraded(observed: &Observed) -> (ConditionReason, String) {
+    let mut conditions = told_of(observed).status.conditions.into_iter();
+    let condition = conditions.find(|condition| condition.kind == ConditionType::Degraded).unwrap();
+    (condition.reason, condition.message)
+}
+
+#[test]
+fn quorum_loss_warns_once_and_names_the_cause() {
+    let mut observed = look(&[1, 2]);
+    for process in observed.processes.values_mut().skip(1) {
+        process.state = ProcessState::Failing { detail: "OOMKilled".to_owned() };
+    }
+    let report = told_of(&observed);
+    let events = report.warnings(&[]).into_iter().chain(report.event.clone());
+    let notes: Vec<_> = events
+        .filter(|event| event.warning && event.reason == "QuorumLost")
+        .map(|event| event.note)
+        .collect();
+    assert_eq!(notes, ["no member can reach a quorum; db-1, db-2: OOMKilled"]);
+    assert_eq!(report.warnings(&report.status.conditions), []);
+}
+
+#[test]
+fn unschedulable_pods_degrade_a_new_cluster_after_30_seconds() {
+    let mut observed = look(&[0, 1, 2]);
+    observed.disks.values_mut().for_each(|disk| disk.mark.as_mut().unwrap().cluster_id = None);
+    for process in observed.processes.values_mut() {
+        process.state = ProcessState::Starting { detail: "no node".to_owned() };
+        (process.node, process.created) = (None, Some(observed.now));
+    }
+    assert_eq!(degraded(&observed).0, ConditionReason::Settled);
+    observed.now += SignedDuration::from_secs(30);
+    assert_eq!(
+        degraded(&observed),
+        (ConditionReason::MemberCannotStart, "db-0, db-1, db-2: no node".to_owned())
+    );
+}
+
+#[test]
+fn a_replacement_is_degraded_but_a_scale_out_is_not() {
+    let mut observed = look(&[]);
+    observed.spec.replicas = 4;
+    observed.status = told_of(&observed).status;
+    for (age, reason) in [(60, ConditionReason::Settled), (0, ConditionReason::VoterMissing)] {
+        let at = Time(observed.now - SignedDuration::from_secs(age));
+        observed.status.replaced =
+            vec![Replaced { member: "db-7".to_owned(), because: String::new(), at, learner: false }];
+        assert_eq!(degraded(&observed).0, reason);
+    }
+}
+
+#[test]
+fn ready_requires_an_endpoint() {
+    let report = told_of(&Observed { client_endpoint_ready: Some(false), ..look(&[]) });
+    holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoEndpoints);
+    assert_eq!((report.warnings(&[]), report.event), (Vec::new(), None));
+}
+
+#[test]
+fn the_corrupt_alarm_degrades_the_cluster() {
+    let mut observed = look(&[]);
+    let Some(Answer::Told(member)) = observed.answers.values_mut().next() else { panic!("db-0 responds") };
+    member.corrupt = true;
+    assert_eq!(degraded(&observed).0, ConditionReason::CorruptAlarm);
+}
+
+#[test]
+fn all_terminating_pvcs_are_named() {
+    let mut observed = look(&[]);
+    observed.disks.values_mut().for_each(|disk| disk.state = DiskState::Leaving);
+    let (_, message) = degraded(&observed);
+    assert!(message.starts_with("PVCs db-0, db-1, db-2 are Terminating"), "{message}");
+}
