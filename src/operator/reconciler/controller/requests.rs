@@ -1,16 +1,15 @@
-//! Counts the operator's own calls to the API server, hears its clock, and gives up what is not answered, below
-//! everything that makes them.
+//! Middleware for all API server requests: metrics, clock sampling, a response timeout and `Retry-After`.
 
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::header::DATE;
-use http::{Request, Response};
+use http::header::{DATE, RETRY_AFTER};
+use http::{Request, Response, StatusCode};
 use kube::client::{Body, ClientBuilder};
 use kube::{Client, Config};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, Service};
 
 use super::metrics::Metrics;
@@ -23,6 +22,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(65);
 
 /// The same from one piece of an answer to the next. A watch hears something every minute.
 const PIECE_WITHIN: Duration = Duration::from_secs(300);
+
+/// Upper bound for a delay that the API server requests.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// A client of the API server that `config` names, whose calls are counted; `clock` hears all answers.
 ///
@@ -70,6 +72,7 @@ impl<S, B> Service<Request<Body>> for Counting<S>
 where
     S: Service<Request<Body>, Response = Response<B>, Error = BoxError>,
     S::Future: Send + 'static,
+    B: Send + 'static,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -94,13 +97,43 @@ where
             counted.metrics.request(&counted.host, method.as_str(), &code, began.elapsed());
             answer
         };
-        answer.map(count).boxed()
+        answer.map(count).then(delay_retry).boxed()
     }
+}
+
+/// Holds back a throttling response for its `Retry-After` period, so that the caller cannot retry sooner.
+/// Resending the request here instead could apply a write that was planned on stale state.
+async fn delay_retry<B>(result: Result<Response<B>, BoxError>) -> Result<Response<B>, BoxError> {
+    let response = result?;
+    let delay = retry_after(&response);
+    if let Some(delay) = delay {
+        sleep(delay).await;
+    }
+    Ok(response)
+}
+
+/// Like client-go, honors a number of seconds on 429 and 5xx responses.
+fn retry_after<B>(response: &Response<B>) -> Option<Duration> {
+    let status = response.status();
+    let seconds = response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
+    (status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error())
+        .then(|| Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn throttled_requests_wait_for_retry_after() {
+        for (status, header, seconds) in
+            [(429, "30", Some(30)), (503, "86400", Some(60)), (429, "soon", None), (200, "30", None)]
+        {
+            let response = Response::builder().status(status).header(RETRY_AFTER, header).body(()).unwrap();
+            assert_eq!(retry_after(&response), seconds.map(Duration::from_secs));
+            assert_eq!(delay_retry(Ok(response)).now_or_never().is_none(), seconds.is_some());
+        }
+    }
 
     #[tokio::test]
     async fn what_is_not_answered_is_given_up() {
