@@ -40,7 +40,7 @@ use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, n
 use super::reconcile::{Pass, Reconciler, chain};
 use super::step::Step;
 use super::tenure::Tenure;
-use kvorum_api::KvorumCluster;
+use kvorum_api::{ConditionReason, KvorumCluster, Phase};
 use kvorum_core::clock::SystemClock;
 
 /// The wait after the first failed pass; each further one doubles it.
@@ -55,6 +55,9 @@ const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
 
 /// No two passes over one cluster follow each other faster.
 const PASS_EVERY_MIN: Duration = Duration::from_millis(100);
+
+/// Interval between reconciles while only the client Service keeps a cluster from being ready.
+const ENDPOINT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why the operator stopped.
 #[derive(Debug, thiserror::Error)]
@@ -274,7 +277,12 @@ async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Act
     }
     context.failures.lock().remove(&ObjectRef::from_obj(&*cluster));
     let acts = pass.plan.as_ref().is_some_and(|plan| plan.step != Step::Nothing);
-    Ok(Action::requeue(again_after(pass.check_again_after, acts, began - called)))
+    // No watch reports that kube-proxy has routed the client Service.
+    let conditions = &pass.report.status.conditions;
+    let awaits_route = pass.report.status.phase != Some(Phase::Degraded)
+        && conditions.iter().any(|condition| condition.reason == ConditionReason::NoEndpoints);
+    let delay = if awaits_route { ENDPOINT_POLL_INTERVAL } else { pass.check_again_after };
+    Ok(Action::requeue(again_after(delay, acts, began - called)))
 }
 
 /// When to pass again if nothing is heard. Whoever only waits looks the less often the longer it had to wait for

@@ -1,5 +1,7 @@
 //! The disk of a member.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
@@ -11,17 +13,40 @@ use crate::names::MemberName;
 use crate::observed::DiskMark;
 use crate::validate::Validated;
 
+/// Records `spec.storage.className` on a new PVC, to distinguish an explicit class from the default one.
+pub(crate) const REQUESTED_CLASS: &str = "kvorum.dev/requested-storage-class";
+
+/// With label tracking, Argo CD prunes ownerless objects whose instance label matches an Application's name.
+const ARGO_CD_OPTIONS: [(&str, &[&str]); 2] = [
+    ("argocd.argoproj.io/sync-options", &["Prune=false", "Delete=false"]),
+    ("argocd.argoproj.io/compare-options", &["IgnoreExtraneous"]),
+];
+
+/// Returns the annotations to set so that Argo CD leaves a PVC alone. Existing options are preserved.
+pub(crate) fn prune_protection(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let updates = ARGO_CD_OPTIONS.into_iter().filter_map(|(key, required)| {
+        let options = annotations.get(key).into_iter().flat_map(|value| value.split(','));
+        let options: Vec<_> = options.map(str::trim).filter(|option| !option.is_empty()).collect();
+        let missing: Vec<_> = required.iter().copied().filter(|option| !options.contains(option)).collect();
+        (!missing.is_empty()).then(|| (key.to_owned(), [missing, options].concat().join(",")))
+    });
+    updates.collect()
+}
+
 /// A claim named like its member. It has no owner: what deletes the resource must not delete data.
 pub fn claim(validated: &Validated, member: &MemberName, mark: &DiskMark) -> PersistentVolumeClaim {
     let storage = &validated.spec.storage;
     let mut labels = labels(&validated.name);
     labels.insert(MEMBER_LABEL.to_owned(), member.to_string());
+    let mut annotations = annotations_of(mark);
+    annotations.extend(prune_protection(&annotations));
+    annotations.extend(storage.class_name.clone().map(|class| (REQUESTED_CLASS.to_owned(), class)));
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(member.to_string()),
             namespace: Some(validated.namespace.clone()),
             labels: Some(labels),
-            annotations: Some(annotations_of(mark)),
+            annotations: Some(annotations),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {

@@ -18,9 +18,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, 
 
 pub use budget::budget;
 pub use claim::claim;
+pub(crate) use claim::{REQUESTED_CLASS, prune_protection};
 pub use discovery::{discovery_pod, discovery_service};
 pub use kvorum_planner::names::{CLUSTER_LABEL, selector};
 pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
+pub(crate) use pod::is_quota_outdated;
 pub use pod::{HOLDS, Image, LED_AWAY_SINCE, METRICS_PORT, SETTINGS, USER, led_away_since, pod};
 pub use services::{client_service, headless_service};
 

@@ -194,6 +194,18 @@ fn quota_bytes(disk: f64) -> Option<u64> {
     (room < BY_ITSELF).then_some(room as u64)
 }
 
+/// Returns whether the operator gave `pod` a smaller space quota than a volume of `disk` bytes allows.
+pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], disk: f64) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let args = containers
+        .filter(|container| container.name == MEMBER)
+        .flat_map(|member| member.args.iter().flatten());
+    let current = args
+        .filter(|arg| !extra_args.contains(arg))
+        .find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse::<u64>().ok());
+    current.is_some_and(|current| quota_bytes(disk).is_none_or(|allowed| current < allowed))
+}
+
 /// The user's constraints, else softly over nodes: a cluster on too few nodes is better than none.
 fn spread(validated: &Validated) -> Vec<TopologySpreadConstraint> {
     let wanted = &validated.spec.pod.topology_spread_constraints;

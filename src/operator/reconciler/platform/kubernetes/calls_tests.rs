@@ -274,3 +274,49 @@ fn what_cannot_be_seen_for_long_is_said_once_and_not_called_ready() {
     assert!(reconciler.is_blind());
     assert_eq!(told_after(600), []);
 }
+
+#[test]
+fn an_orphaning_deletion_is_recognized_at_every_stage() {
+    type Stage = fn(&mut Found);
+    let stages: [(Stage, usize); 4] = [
+        (|_| {}, 3),
+        (|found| found.cluster.metadata.finalizers = Some(vec!["orphan".into()]), 0),
+        (|found| found.pods.values_mut().for_each(|pod| pod.metadata.owner_references = None), 0),
+        (
+            |found| {
+                found.pods.clear();
+                found.services.values_mut().for_each(|service| service.metadata.owner_references = None);
+            },
+            0,
+        ),
+    ];
+    for (stage, deletions) in stages {
+        let mut api = formed(Api::with(|_| {}));
+        api.found.cluster.spec.storage.retention.on_delete = RetentionPolicy::Delete;
+        api.found.cluster.metadata.deletion_timestamp = Some(now());
+        stage(&mut api.found);
+        let (step, writes) = api.pass();
+        assert_eq!(writes.len(), deletions, "{step}: {writes:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_stale_view_does_not_readopt_orphaned_pods() {
+    let mut api = Api::with(|pod| pod.metadata.owner_references = None);
+    let (observed, stale) = api.place().observe().await.expect("all can be read");
+    api.found.cluster.metadata.deletion_timestamp = Some(now());
+    let apply = Step::Apply { surroundings: settled().1, drifted: Vec::new() };
+    api.place().perform(&apply, &validated(), &observed, &stale).await.expect_err("it is being deleted");
+    assert_eq!(*api.writes.lock(), []);
+}
+
+#[test]
+fn existing_pvcs_get_prune_protection_and_keep_their_options() {
+    const KEY: &str = "argocd.argoproj.io/sync-options";
+    let mut api = Api::with(|_| {});
+    let claim = api.found.claims.get_mut(&member(1)).expect("it is there");
+    claim.metadata.annotations.get_or_insert_default().insert(KEY.into(), "Validate=false".into());
+    let writes = api.perform(&Step::Apply { surroundings: settled().1, drifted: Vec::new() });
+    let [(Method::PATCH, _, patch)] = writes.as_slice() else { panic!("{writes:?}") };
+    assert_eq!(patch["metadata"]["annotations"], json!({ KEY: "Prune=false,Delete=false,Validate=false" }));
+}

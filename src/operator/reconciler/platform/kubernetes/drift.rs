@@ -16,7 +16,7 @@ use super::ground::{growing, is_to_ask};
 use super::observe::belongs_to;
 use crate::build::{
     FINALIZER, LEARNER, LEAVING, ROLE_LABEL, VOTER, budget, client_service, headless_service, led_away_since,
-    mark_of,
+    mark_of, prune_protection,
 };
 use crate::names::MemberName;
 use crate::observed::DiskMark;
@@ -32,6 +32,7 @@ pub(super) enum Drift {
     Role { member: MemberName, role: &'static str },
     Mark { member: MemberName, mark: DiskMark },
     Size { member: MemberName, size: String },
+    PruneProtection { member: MemberName },
 }
 
 impl fmt::Display for Drift {
@@ -42,6 +43,7 @@ impl fmt::Display for Drift {
             Self::Budget(budget) => write!(f, "PodDisruptionBudget {}", budget.name_any()),
             Self::Role { member, role } => write!(f, "role label of Pod {member} to {role}"),
             Self::Mark { member, .. } => write!(f, "annotations of PVC {member}"),
+            Self::PruneProtection { member } => write!(f, "Argo CD annotations of PVC {member}"),
             Self::Size { member, size } => f.write_str(&growing(&member.to_string(), size)),
         }
     }
@@ -67,7 +69,19 @@ pub(super) fn drifted(found: &Found, validated: &Validated, wanted: &Surrounding
     drifts.extend(roles(found, validated, wanted));
     drifts.extend(marks(found, wanted));
     drifts.extend(sizes(found, validated, wanted));
+    // A concurrent patch would make the versioned update of a mark fail with a conflict.
+    if !drifts.iter().any(|drift| matches!(drift, Drift::Mark { .. })) {
+        drifts.extend(unprotected_claims(found));
+    }
     drifts
+}
+
+/// Covers retained and quarantined PVCs too.
+fn unprotected_claims(found: &Found) -> impl Iterator<Item = Drift> {
+    let unprotected = found.claims.iter().filter(|(_, claim)| {
+        claim.metadata.deletion_timestamp.is_none() && !prune_protection(claim.annotations()).is_empty()
+    });
+    unprotected.map(|(member, _)| Drift::PruneProtection { member: member.clone() })
 }
 
 fn roles<'a>(

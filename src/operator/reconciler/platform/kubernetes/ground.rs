@@ -18,9 +18,10 @@ use kube::{Api, Resource, ResourceExt};
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, OnDrain};
 use serde::de::DeserializeOwned;
 
+use super::causes::scheduler_message;
 use super::observe::settings_of;
 use super::{Kubernetes, failed};
-use crate::build::mark_of;
+use crate::build::{is_quota_outdated, mark_of};
 use crate::names::MemberName;
 use crate::observed::{Growth, Node};
 use crate::platform::PlatformError;
@@ -28,8 +29,8 @@ use crate::settings::Settings;
 use crate::timing;
 use crate::validate::bytes;
 
-/// The label by which volumes name their node.
-const HOSTNAME: &str = "kubernetes.io/hostname";
+/// Topology keys that identify one node, in addition to those that end in `/node`.
+const NODE_KEYS: &[&str] = &["kubernetes.io/hostname", "openebs.io/nodename", "openebs.io/nodeid"];
 
 /// By this taint a person says that a node is down and will not write to any disk.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -57,6 +58,8 @@ pub(super) struct Ground {
     pub(super) bound: BTreeMap<MemberName, String>,
     pub(super) nodes: BTreeMap<String, Node>,
     pub(super) classes: BTreeMap<String, StorageClass>,
+    /// StorageClasses that a PVC names but that do not exist.
+    pub(super) missing_classes: BTreeSet<String>,
     /// What Kubernetes answered when claims were to grow, by [`growing`].
     pub(super) refused: BTreeMap<String, String>,
     /// Why something of it could not be looked at.
@@ -86,14 +89,23 @@ impl Kubernetes {
         let now = self.server.clock.now();
         let is_well = |name: &MemberName| pods.get(name).is_some_and(|pod| runs(pod) || comes_up(pod, now));
         let off = claims.keys().any(|name| !is_well(name));
-        if off || cluster.spec.replacement.on_drain == OnDrain::Migrate || rolls(cluster, pods) {
+        let needs_quota = claims.iter().any(|(name, claim)| {
+            pods.get(*name).is_some_and(|pod| needs_larger_quota(pod, claim, &cluster.spec))
+        });
+        if off || cluster.spec.replacement.on_drain == OnDrain::Migrate || rolls(cluster, pods) || needs_quota
+        {
             self.nodes(cluster, &claims, &mut ground).await?;
         }
         let small = claims.values().filter(|claim| is_smaller(claim, &cluster.spec));
-        let classes: BTreeSet<_> = small.filter_map(|claim| class_of(claim)).collect();
+        let unbound = claims.iter().filter(|(name, claim)| {
+            !was_bound(claim) && pods.get(**name).and_then(scheduler_message).is_some()
+        });
+        let classes: BTreeSet<_> =
+            small.chain(unbound.map(|(_, claim)| claim)).filter_map(|claim| class_of(claim)).collect();
         for class in classes {
             match self.get_global::<StorageClass>(class).await? {
-                Seen::Found(found) => drop(found.map(|found| ground.classes.insert(class.to_owned(), found))),
+                Seen::Found(Some(found)) => drop(ground.classes.insert(class.to_owned(), found)),
+                Seen::Found(None) => ground.missing_classes.extend([class.to_owned()]),
                 Seen::Hidden(why) => ground.hidden = Some(why),
             }
         }
@@ -219,7 +231,7 @@ pub(super) fn scheduled_at(pod: &Pod) -> Option<Timestamp> {
 }
 
 /// The condition, if it is true of a Pod that is to stay.
-fn holds<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
+pub(super) fn holds<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let held = conditions.find(|held| held.type_ == kind && held.status == "True");
     held.filter(|_| pod.metadata.deletion_timestamp.is_none())
@@ -236,7 +248,7 @@ pub(super) struct Place {
 pub(super) fn place_of(volume: &PersistentVolume) -> Option<Place> {
     let terms = &volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms;
     let [term] = terms.as_slice() else { return None };
-    let names_node = |key: &str| key == HOSTNAME || key.ends_with("/node");
+    let names_node = |key: &str| NODE_KEYS.contains(&key) || key.ends_with("/node");
     let mut named = term.match_expressions.iter().flatten().filter(|expression| names_node(&expression.key));
     let expression = named.next().filter(|expression| expression.operator == "In")?;
     match expression.values.as_deref() {
@@ -278,11 +290,18 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
         && (exists || toleration.value.clone().unwrap_or_default() == taint.value.clone().unwrap_or_default())
 }
 
-fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
-    claim.spec.as_ref()?.storage_class_name.as_deref()
+/// Returns whether the PVC has or had a volume.
+pub(super) fn was_bound(claim: &PersistentVolumeClaim) -> bool {
+    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+    let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref());
+    volume.is_some_and(|name| !name.is_empty()) || matches!(phase, Some("Bound" | "Lost"))
 }
 
-fn asked(claim: &PersistentVolumeClaim) -> Option<f64> {
+pub(super) fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.spec.as_ref()?.storage_class_name.as_deref().filter(|class| !class.is_empty())
+}
+
+pub(super) fn asked(claim: &PersistentVolumeClaim) -> Option<f64> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     bytes(&requests.get("storage")?.0)
 }
@@ -294,6 +313,15 @@ pub(super) fn size(claim: &PersistentVolumeClaim) -> Option<f64> {
 
 fn held(claim: &PersistentVolumeClaim) -> Option<f64> {
     bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
+}
+
+/// Returns whether a restart would raise the member's space quota. Capacity beyond the spec is ignored, so
+/// binding an oversized volume restarts nothing.
+pub(super) fn needs_larger_quota(pod: &Pod, claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
+    let sizes = held(claim).zip(bytes(&spec.storage.size));
+    sizes.is_some_and(|(capacity, desired)| {
+        is_quota_outdated(pod, &spec.pod.extra_args, capacity.min(desired))
+    })
 }
 
 /// It has a volume, and was asked to be larger.
@@ -327,7 +355,7 @@ pub(super) fn growth(
     if held(claim).is_none() {
         return Some(Growth::Refused("the PVC cannot be expanded until it is bound".to_owned()));
     }
-    if let Some(why) = failed_to_grow(claim).filter(|_| !asks_for_less(claim, spec)) {
+    if let Some(why) = failed_to_grow(claim).filter(|_| !request_differs(claim, spec)) {
         return Some(Growth::Refused(why));
     }
     let Some(class) = class_of(claim) else {
@@ -343,11 +371,12 @@ pub(super) fn growth(
 
 /// The claim has yet to be asked for the size.
 pub(super) fn is_to_ask(ground: &Ground, claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
-    asks_for_less(claim, spec) && growth(ground, claim, spec) == Some(Growth::Growing)
+    request_differs(claim, spec) && growth(ground, claim, spec) == Some(Growth::Growing)
 }
 
-fn asks_for_less(claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
-    asked(claim).zip(bytes(&spec.storage.size)).is_some_and(|(asked, wanted)| asked < wanted)
+/// A larger request counts too: lowering it retries an expansion that the provisioner could not satisfy.
+fn request_differs(claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
+    asked(claim).zip(bytes(&spec.storage.size)).is_some_and(|(asked, wanted)| (asked - wanted).abs() >= 1.0)
 }
 
 /// Why whoever makes volumes has not made this one larger, in its own words: a quota, or a volume in use. It goes on

@@ -55,6 +55,8 @@ fn a_volume_is_bound_to_a_node_when_it_names_just_one() {
     let one = |key: &str, values: Value| json!([{ "key": key, "operator": "In", "values": values }]);
     let cases = [
         (one("kubernetes.io/hostname", json!(["node-1"])), Some("node-1")),
+        (one("openebs.io/nodename", json!(["node-1"])), Some("node-1")),
+        (one("openebs.io/nodeid", json!(["node-1"])), Some("node-1")),
         (one("topology.example.org/node", json!(["node-1"])), Some("node-1")),
         (one("kubernetes.io/hostname", json!(["node-1", "node-2"])), None),
         (one("topology.kubernetes.io/zone", json!(["a"])), None),
@@ -104,6 +106,7 @@ fn a_claim_grows_where_its_class_allows_it() {
     };
     assert_eq!(failing("2Gi"), Some(Growth::Refused("no quota".to_owned())));
     assert_eq!(failing("1Gi"), Some(Growth::Growing), "it is asked for more than it failed of");
+    assert!(is_to_ask(&ground(true), &claim("500Gi", "1Gi"), &spec), "an oversized request is lowered");
     let hidden = Ground { hidden: Some("the operator may not".to_owned()), ..Ground::default() };
     let refused = Growth::Refused("the operator may not".to_owned());
     assert_eq!(growth(&hidden, &claim("1Gi", "1Gi"), &spec), Some(refused));

@@ -2,11 +2,15 @@
 
 mod api_server;
 mod cache;
+mod causes;
 mod drift;
+mod dry_run;
+mod endpoints;
 mod ground;
 mod hurry;
 pub mod news;
 mod observe;
+mod orphan;
 mod perform;
 mod publish;
 mod refusals;
@@ -30,7 +34,7 @@ use super::{Platform, PlatformError, Report};
 use crate::build::Image;
 use crate::names::MemberName;
 use crate::observed::Observed;
-use crate::step::{Step, Surroundings};
+use crate::step::{Launch, Step, Surroundings};
 use crate::validate::Validated;
 use kvorum_api::{KvorumCluster, KvorumClusterStatus};
 
@@ -124,6 +128,7 @@ impl Platform for Kubernetes {
         // The next status tells it, before a Pod is made by it.
         let is_ours = observed.spec.image.is_none();
         observed.status.image = is_ours.then(|| self.image_of(&found.cluster).name);
+        observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         Ok((observed, found))
     }
 
@@ -141,6 +146,15 @@ impl Platform for Kubernetes {
         found: &Found,
     ) -> Result<(), PlatformError> {
         perform::perform(self, step, validated, observed, found).await
+    }
+
+    async fn dry_run(
+        &self,
+        launch: &Launch,
+        validated: &Validated,
+        found: &Found,
+    ) -> Result<Option<String>, PlatformError> {
+        self.dry_run_pod(self.build_pod(validated, found, launch), found.pods.get(&launch.member)).await
     }
 
     async fn publish(

@@ -9,16 +9,19 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt;
 use kvorum_api::KvorumCluster;
 
-use super::{Found, Kubernetes, Object, failed, ground};
-use crate::build::{CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, SETTINGS, addressing, led_away_since, mark_of};
+use super::{Found, Kubernetes, Object, causes, failed, ground, orphan};
+use crate::build::{
+    CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, led_away_since, mark_of,
+};
 use crate::names::{
     CLIENT_PORT, CONFIRM_EMPTY, CONFIRM_RECOVERY, DISCOVERY_PORT, MemberName, REPLACE, discovery_name,
 };
 use crate::observed::{
-    Confirmed, Disk, DiskState, Identity, Observed, Process, ProcessState, Registry, Service,
+    Claim, Confirmed, Disk, DiskState, Identity, Observed, Process, ProcessState, Registry, Service,
 };
 use crate::platform::{PlatformError, last_words};
 use crate::settings::Settings;
+use crate::validate::bytes;
 
 /// It ended, and is tried again after a while.
 const CRASHING: &str = "CrashLoopBackOff";
@@ -42,13 +45,17 @@ const NOT_TAKEN_FOR: SignedDuration = SignedDuration::from_secs(10);
 impl Kubernetes {
     /// All objects of the cluster, or an error: what could not be read is not absent.
     pub(super) async fn look(&self) -> Result<Found, PlatformError> {
-        let (cluster, pods, claims, services, budgets) = tokio::try_join!(
+        let (cluster, mut pods, claims, mut services, budgets) = tokio::try_join!(
             self.cluster(),
             self.list("list Pods"),
             self.list("list PVCs"),
             self.list("list Services"),
             self.list("list PodDisruptionBudgets"),
         )?;
+        if cluster.metadata.deletion_timestamp.is_some() {
+            // `orphan::is_orphaning` needs dependents that are at least as recent as the cluster.
+            (pods, services) = tokio::try_join!(self.relist("list Pods"), self.relist("list Services"))?;
+        }
         // It has no label of the cluster, for the members' Services would take it for one.
         let discovery = match cluster.spec.bootstrap.discovery.as_ref().and_then(|way| way.service.as_ref()) {
             Some(_) => {
@@ -82,6 +89,11 @@ impl Kubernetes {
         read.map_err(|error| failed(doing, error))
     }
 
+    async fn relist<K: Object>(&self, doing: &str) -> Result<Vec<K>, PlatformError> {
+        self.server.doubt::<K>(&self.namespace);
+        self.list(doing).await
+    }
+
     /// What carries our label and is not named like a member was not made by us, and is not ours to judge.
     fn by_member<K: ResourceExt>(&self, objects: Vec<K>) -> BTreeMap<MemberName, K> {
         let named =
@@ -104,11 +116,14 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
     };
     let disks = found.claims.iter().map(|(name, claim)| Ok((name.clone(), disk(found, name, claim)?)));
     let processes =
-        found.pods.iter().map(|(name, pod)| (name.clone(), process_at(found.now, pod, &identity.uid)));
+        found.pods.iter().map(|(name, pod)| (name.clone(), member_process(found, name, pod, &identity.uid)));
     Ok(Observed {
         generation: cluster.metadata.generation.unwrap_or_default(),
         spec: cluster.spec.clone(),
         deleting: cluster.metadata.deletion_timestamp.is_some(),
+        orphaning: orphan::is_orphaning(found),
+        client_endpoint_ready: None,
+        start_failures: BTreeMap::new(),
         status: cluster.status.clone().unwrap_or_default(),
         now: found.now,
         addressing: addressing(&identity.name, &identity.namespace),
@@ -167,8 +182,30 @@ fn disk(found: &Found, name: &MemberName, claim: &PersistentVolumeClaim) -> Resu
         smaller: smaller.filter(|_| mark.as_ref().is_some_and(|mark| !mark.retired)),
         node: found.ground.bound.get(name).cloned(),
         volume: claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()),
+        claim: Some(Claim {
+            class: ground::class_of(claim).map(ToOwned::to_owned),
+            requested_bytes: ground::asked(claim)
+                .or_else(|| bytes(&found.cluster.spec.storage.size))
+                .unwrap_or_default() as u64,
+            requested_class: claim.annotations().get(REQUESTED_CLASS).cloned(),
+            ever_bound: ground::was_bound(claim),
+        }),
         mark,
     })
+}
+
+/// Describes a member's Pod, including the facts that depend on its PVC.
+fn member_process(found: &Found, name: &MemberName, pod: &Pod, owner: &str) -> Process {
+    let (mut process, claim) = (process_at(found.now, pod, owner), found.claims.get(name));
+    process.quota_outdated =
+        claim.is_some_and(|claim| ground::needs_larger_quota(pod, claim, &found.cluster.spec));
+    if process.state.is_starting()
+        && process.node.is_none()
+        && let Some(detail) = causes::unscheduled(pod, claim, &found.ground)
+    {
+        process.state = ProcessState::Starting { detail };
+    }
+    process
 }
 
 /// What it was made with.
@@ -183,6 +220,8 @@ pub(super) fn process(pod: &Pod, owner: &str) -> Process {
     // One that was told to stop may answer yet, and be gone in the next moment.
     let asked = status.phase.as_deref() == Some("Running") && !state.is_stopping();
     Process {
+        created: pod.creation_timestamp().map(|created| created.0),
+        quota_outdated: false,
         tried_again: tried_again(&status),
         settings: settings_of(pod),
         holds: pod.annotations().get(HOLDS).is_some_and(|held| held == "true"),
@@ -223,9 +262,9 @@ fn state(pod: &Pod, status: &PodStatus, owner: &str) -> ProcessState {
     }
     let container = own_container(status);
     match status.phase.as_deref() {
-        Some("Failed" | "Succeeded") => ProcessState::Ended { detail: ending(status, container) },
-        Some("Running") => running(container),
-        _ => starting(status, container),
+        Some("Failed" | "Succeeded") => ProcessState::Ended { detail: ending(pod, status, container) },
+        Some("Running") => running(pod, container),
+        _ => starting(pod, container),
     }
 }
 
@@ -243,18 +282,18 @@ pub(super) fn belongs_to(pod: &Pod, owner: &str) -> bool {
     is_left || owners.iter().any(|reference| reference.uid == owner)
 }
 
-fn running(container: Option<&ContainerStatus>) -> ProcessState {
+fn running(pod: &Pod, container: Option<&ContainerStatus>) -> ProcessState {
     let Some(state) = container.and_then(|container| container.state.as_ref()) else {
         return ProcessState::Starting { detail: "the container has no status yet".to_owned() };
     };
     if let Some(ended) = &state.terminated {
-        return ProcessState::Failing { detail: ended_with(ended) };
+        return ProcessState::Failing { detail: ended_with(pod, ended) };
     }
     match waiting(container) {
         Some((reason, detail)) if HOPELESS.contains(&reason) => {
             // What keeps it from starting is told by how it ended the last time.
             let last = container.and_then(|container| container.last_state.as_ref()?.terminated.as_ref());
-            let last = last.filter(|_| reason == CRASHING).map(ended_with);
+            let last = last.filter(|_| reason == CRASHING).map(|ended| ended_with(pod, ended));
             ProcessState::Failing { detail: last.unwrap_or(detail) }
         }
         Some((_, detail)) => ProcessState::Starting { detail },
@@ -273,12 +312,12 @@ fn tried_again(status: &PodStatus) -> bool {
     unready.any(|held| held.last_transition_time.as_ref().is_some_and(|since| since.0 <= began.0))
 }
 
-fn starting(status: &PodStatus, container: Option<&ContainerStatus>) -> ProcessState {
+fn starting(pod: &Pod, container: Option<&ContainerStatus>) -> ProcessState {
     match waiting(container) {
         Some((reason, detail)) if HOPELESS.contains(&reason) => ProcessState::Failing { detail },
         Some((_, detail)) => ProcessState::Starting { detail },
         None => ProcessState::Starting {
-            detail: unscheduled(status).unwrap_or("the Pod is not scheduled yet".to_owned()),
+            detail: causes::scheduler_message(pod).unwrap_or("the Pod is not scheduled yet").to_owned(),
         },
     }
 }
@@ -298,24 +337,21 @@ fn waiting(container: Option<&ContainerStatus>) -> Option<(&str, String)> {
     Some((reason, detail.unwrap_or_else(|| reason.to_owned())))
 }
 
-fn unscheduled(status: &PodStatus) -> Option<String> {
-    let conditions = status.conditions.iter().flatten();
-    let told = conditions.filter(|held| held.type_ == "PodScheduled" && held.status == "False");
-    told.filter_map(|held| held.message.clone()).next()
-}
-
-fn ending(status: &PodStatus, container: Option<&ContainerStatus>) -> String {
+fn ending(pod: &Pod, status: &PodStatus, container: Option<&ContainerStatus>) -> String {
     if let Some(message) = status.message.as_ref().or(status.reason.as_ref()) {
         return message.clone();
     }
     let ended = container.and_then(|container| container.state.as_ref()?.terminated.as_ref());
     match ended {
-        Some(ended) => ended_with(ended),
+        Some(ended) => ended_with(pod, ended),
         None => "the Pod terminated".to_owned(),
     }
 }
 
-fn ended_with(ended: &ContainerStateTerminated) -> String {
+fn ended_with(pod: &Pod, ended: &ContainerStateTerminated) -> String {
+    if ended.reason.as_deref() == Some("OOMKilled") {
+        return causes::oom_killed(pod);
+    }
     let words = ended.message.as_deref().map(last_words).unwrap_or_default();
     format!("the container exited with code {}{words}", ended.exit_code)
 }

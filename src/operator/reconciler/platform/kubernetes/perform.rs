@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::drift::{Drift, drifted, is_marked};
-use super::ground::size;
+use super::ground::{size, was_bound};
 use super::refusals::Refusals;
 use super::{Found, Kubernetes, Object, Refused, failed};
 use crate::build::{self, FINALIZER, LEAVING, LED_AWAY_SINCE, ROLE_LABEL, every_annotation_of};
@@ -85,8 +85,16 @@ impl Kubernetes {
         wanted: &Surroundings,
         forms: bool,
     ) -> Result<(), PlatformError> {
-        let drifts = drifted(found, validated, wanted).into_iter();
-        try_join_all(drifts.map(|drift| self.mend(found, drift, forms))).await.map(drop)
+        let drifts = drifted(found, validated, wanted);
+        let sets_owner = |drift: &Drift| match drift {
+            Drift::Service(service) => found.services.contains_key(&service.name_any()),
+            Drift::Budget(budget) => found.budgets.contains_key(&budget.name_any()),
+            drift => matches!(drift, Drift::Role { .. }),
+        };
+        if drifts.iter().any(sets_owner) {
+            self.check_can_adopt(found).await?;
+        }
+        try_join_all(drifts.into_iter().map(|drift| self.mend(found, drift, forms))).await.map(drop)
     }
 
     /// What is refused and can wait is told as such: see [`super::refusals`].
@@ -115,7 +123,7 @@ impl Kubernetes {
         let names = |service: &Service| service.name_any() == build::headless_name(&self.name);
         match drift {
             Drift::Size { .. } => Some(&self.refused_sizes),
-            Drift::Budget(_) => Some(&self.refused_objects),
+            Drift::Budget(_) | Drift::PruneProtection { .. } => Some(&self.refused_objects),
             Drift::Service(service) if !forms && (is_there(service) || !names(service)) => {
                 Some(&self.refused_objects)
             }
@@ -139,6 +147,12 @@ impl Kubernetes {
                 None => Ok(()),
             },
             Drift::Mark { member, mark } => self.mark(found, &member, &mark).await,
+            Drift::PruneProtection { member } => {
+                let Some(claim) = found.claims.get(&member) else { return Ok(()) };
+                let annotations = build::prune_protection(claim.annotations());
+                let patch = json!({ "metadata": { "uid": claim.uid(), "annotations": annotations } });
+                self.patch::<PersistentVolumeClaim>(&claim.name_any(), &Patch::Merge(&patch), doing).await
+            }
             Drift::Size { member, size } => match found.claims.get(&member) {
                 Some(claim) => {
                     let patch = json!({
@@ -171,13 +185,17 @@ impl Kubernetes {
         if let Some(ended) = found.pods.get(member) {
             self.delete(ended, format!("delete terminated Pod {member}")).await?;
         }
-        // The disk that is there may be smaller than the one that is wanted.
-        let held = found.claims.get(member).and_then(size);
-        let disk = held.or_else(|| bytes(&validated.spec.storage.size));
-        let pod = build::pod(validated, launch, &self.image_of(&found.cluster), disk);
+        let pod = self.build_pod(validated, found, launch);
         let ours =
             |held: &Pod| held.owner_references().iter().any(|reference| reference.uid == validated.uid);
         self.create(&pod, format!("Pod {member}"), ours).await
+    }
+
+    /// Builds a member's Pod for the actual size of its volume, which may be smaller than the spec's.
+    pub(super) fn build_pod(&self, validated: &Validated, found: &Found, launch: &Launch) -> Pod {
+        let disk =
+            found.claims.get(&launch.member).and_then(size).or_else(|| bytes(&validated.spec.storage.size));
+        build::pod(validated, launch, &self.image_of(&found.cluster), disk)
     }
 
     /// Its name first: members look it up as soon as they run.
@@ -232,7 +250,9 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let Some(claim) = found.claims.get(member) else { return Ok(()) };
         if policy == RetentionPolicy::Delete {
-            return self.delete(claim, format!("delete PVC {member}")).await;
+            // An unbound PVC may be deleted because it is empty, so it must not have been bound since.
+            let version = claim.resource_version().filter(|_| !was_bound(claim));
+            return self.delete_version(claim, version, format!("delete PVC {member}")).await;
         }
         let mark = observed.disks.get(member).and_then(|disk| disk.mark.clone());
         let mark = mark.unwrap_or_else(|| DiskMark {
@@ -280,7 +300,8 @@ impl Kubernetes {
         let kept = observed.spec.storage.retention.on_delete == RetentionPolicy::Retain;
         let ours = |mark: &DiskMark| mark.owner == observed.cluster.uid;
         let held = !kept && observed.disks.values().filter_map(|disk| disk.mark.as_ref()).any(ours);
-        if !observed.deleting || held || !observed.processes.is_empty() {
+        let is_done = observed.orphaning || (!held && observed.processes.is_empty());
+        if !observed.deleting || !is_done {
             return Ok(());
         }
         self.set_finalizer(Some(observed.cluster.uid.clone()), false).await
@@ -401,10 +422,20 @@ impl Kubernetes {
 
     /// Deletes this very object, and no later one of the same name. Never by force.
     async fn delete<K: Object>(&self, object: &K, doing: String) -> Result<(), PlatformError> {
+        self.delete_version(object, None, doing).await
+    }
+
+    /// Like [`Self::delete`], but does nothing if the object has changed since `resource_version`.
+    async fn delete_version<K: Object>(
+        &self,
+        object: &K,
+        resource_version: Option<String>,
+        doing: String,
+    ) -> Result<(), PlatformError> {
         if object.meta().deletion_timestamp.is_some() {
             return Ok(());
         }
-        let this = Preconditions { uid: object.uid(), resource_version: None };
+        let this = Preconditions { uid: object.uid(), resource_version };
         let answer =
             self.api::<K>().delete(&object.name_any(), &DeleteParams::default().preconditions(this)).await;
         // What has no finalizer and no grace is gone at once, and its last version with it.

@@ -35,7 +35,8 @@ pub(super) async fn make_known(
         let told = KvorumCluster { status: Some(report.status.clone()), ..cluster.clone() };
         place.server.replace_status(&told).await.map_err(|error| failed("write the status", error))?;
     }
-    if let Some(event) = &report.event {
+    let warnings = report.warnings(cluster.status.as_ref().map_or(&[], |status| &status.conditions));
+    for event in warnings.iter().chain(&report.event) {
         let sent = place.recorder.publish(&kube_event(event), &cluster.object_ref(&())).await;
         // History is for people; the cluster does not wait for it.
         if let Err(error) = sent {
