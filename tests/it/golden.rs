@@ -77,6 +77,26 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
 }
 
 #[test]
+fn etcd_exits_on_our_data_directory_and_destroys_nothing() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut member, golden) = golden_member(bench);
+        member.start();
+        member.ready().await;
+        member.stop().await;
+        for etcd in ["etcd", "etcd-3.5"] {
+            member.program = tool(etcd);
+            member.start();
+            assert!(!member.end().await.success(), "{etcd}");
+        }
+        assert_eq!(member.log_text().matches("both member and proxy directories exist").count(), 2);
+        member.program = bench.server.path.clone();
+        member.start();
+        member.ready().await;
+        assert_has_golden_data(&member, &golden);
+    });
+}
+
+#[test]
 fn a_new_cluster_has_the_latest_level_when_it_is_ready() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         for member in Cluster::form(bench, Plan::steady()).await.members {

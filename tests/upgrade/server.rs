@@ -77,6 +77,7 @@ fn a_partial_update_can_be_rolled_back() {
         load.progress(300, PATIENCE).await;
         cluster.start().await;
         update(&mut cluster, &load, &[1, 0], old()).await;
+        assert!(cluster.members[0].data_dir.join("proxy").exists(), "0.1 runs beside the guard against etcd");
         load.judge(&mut cluster).await;
     });
 }

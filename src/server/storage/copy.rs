@@ -98,6 +98,11 @@ impl Original<'_> {
         self.drop_copies(is_old)
     }
 
+    /// Returns whether the data directory contains a copy.
+    pub fn has_copy(&self) -> bool {
+        self.copies().is_ok_and(|copies| !copies.is_empty())
+    }
+
     fn drop_copies(&self, is_due: impl Fn(&Path) -> bool) -> io::Result<()> {
         self.copies()?.into_iter().filter(|copy| is_due(copy)).try_for_each(fs::remove_dir_all)
     }

@@ -45,7 +45,12 @@ impl DataDir {
             .open(root.join("lock"))
             .map_err(io_error)?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { root: root.to_owned(), wal, _lock: lock }),
+            Ok(()) => {
+                if let Err(error) = guard_against_etcd(root) {
+                    tracing::warn!(%error, "cannot protect the data directory from etcd");
+                }
+                Ok(Self { root: root.to_owned(), wal, _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => Err(OpenError::Held { folder: root.to_owned() }),
             Err(TryLockError::Error(source)) => Err(io_error(source)),
         }
@@ -74,6 +79,17 @@ impl DataDir {
     pub fn member(&self) -> PathBuf {
         self.root.join("member")
     }
+}
+
+/// etcd would find none of its own files here and overwrite the WAL directory. It exits first if its data
+/// directory contains both `member` and `proxy`.
+fn guard_against_etcd(root: &Path) -> io::Result<()> {
+    let guard = root.join("proxy");
+    if guard.exists() {
+        return Ok(());
+    }
+    fs::write(guard, "This is a Kvorum data directory. This file keeps etcd from starting on it.\n")?;
+    Disk::default().sync_folder(root)
 }
 
 /// A folder with etcd's own files in it must not be mistaken for an empty one: the member would

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DATA-DIR/lock                      held while a server runs on the folder
+//! DATA-DIR/proxy                     keeps etcd from starting on the directory
 //! DATA-DIR/member/identity.json      who this member is (written by `bootstrap`)
 //! DATA-DIR/member/wal/               segments of the log (or --wal-dir)
 //! DATA-DIR/member/snap/              checkpoints of the replicated state

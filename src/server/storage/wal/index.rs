@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::segment::{Content, Header, Place, entry_record_bytes};
+use super::segment::{Content, Header, Place, entry_record_bytes, stored_bytes};
 use super::{Entry, Record, Recovered};
 use crate::fs::File;
 
@@ -69,6 +69,16 @@ impl Index {
             }
         }
         terms
+    }
+
+    pub(super) fn last_beyond(&self, through: u64, bytes: u64) -> Option<u64> {
+        let count = through.saturating_add(1).saturating_sub(self.first).min(self.slots.len() as u64);
+        let mut total = 0;
+        let at = self.slots.range(..count as usize).rposition(|slot| {
+            total += stored_bytes(slot.payload_bytes as usize);
+            total > bytes
+        });
+        Some(self.first + at? as u64)
     }
 
     pub(super) fn purged_through(&self) -> Option<u64> {

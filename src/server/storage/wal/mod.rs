@@ -36,9 +36,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::index::Index;
+#[doc(hidden)]
+pub use self::segment::stored_bytes;
 use self::writer::Queue;
 use super::UnsupportedVersion;
 use super::fs::{Disk, Fs};
+
+const BUDGET_BYTES_MIN: u64 = 1 << 20;
+const BUDGET_BYTES_MAX: u64 = 512 << 20;
 
 /// One entry of the log; the payload is opaque here.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,6 +189,9 @@ impl Look {
 pub struct Wal {
     index: Arc<Mutex<Index>>,
     queue: Arc<Queue>,
+    fs: Arc<dyn Fs>,
+    directory: Arc<Path>,
+    budget_bytes: u64,
 }
 
 impl Wal {
@@ -199,14 +207,30 @@ impl Wal {
 
     #[doc(hidden)]
     pub fn open_on(fs: Arc<dyn Fs>, folder: &Path, options: Options) -> Result<(Self, Recovered), Error> {
-        let scan = recovery::scan(&*fs, folder)?;
-        let index = Arc::new(Mutex::new(scan.index));
+        let mut scan = recovery::scan(&*fs, folder)?;
+        scan.index.set_tail_bytes_max(options.tail_bytes);
+        let recovered = scan.index.recovered();
         let io_error = |source| Error::Io { folder: folder.to_owned(), source };
-        index.lock().set_tail_bytes_max(options.tail_bytes);
-        let queue = Queue::start(fs, folder, options, scan.next_sequence, scan.spares, Arc::clone(&index))
-            .map_err(io_error)?;
-        let recovered = index.lock().recovered();
-        Ok((Self { index, queue: Arc::new(queue) }, recovered))
+        Ok((Self::start(fs, folder, options, scan).map_err(io_error)?, recovered))
+    }
+
+    /// Starts the writer thread.
+    fn start(fs: Arc<dyn Fs>, directory: &Path, options: Options, scan: recovery::Scan) -> io::Result<Self> {
+        // Some file systems report no size.
+        let volume_bytes = fs.space(directory).ok().map(|space| space.total).filter(|total| *total > 0);
+        let budget_bytes = (volume_bytes.unwrap_or(u64::MAX) / 2).clamp(BUDGET_BYTES_MIN, BUDGET_BYTES_MAX);
+        // Space is freed a whole segment at a time.
+        let options = Options { segment_bytes: options.segment_bytes.min(budget_bytes / 16), ..options };
+        let index = Arc::new(Mutex::new(scan.index));
+        let queue = Queue::start(
+            Arc::clone(&fs),
+            directory,
+            options,
+            scan.next_sequence,
+            scan.spares,
+            Arc::clone(&index),
+        )?;
+        Ok(Self { index, queue: Arc::new(queue), fs, directory: directory.into(), budget_bytes })
     }
 
     /// Puts a log that holds these records in the place of the one in `folder`, on which no log may be open; durable
@@ -264,6 +288,21 @@ impl Wal {
     /// Term and index of the first entry of each term that is present, oldest first.
     pub fn terms(&self) -> Vec<(u64, u64)> {
         self.index.lock().terms()
+    }
+
+    /// Returns the size that the log should stay under: half of its volume, and at most 512 MiB.
+    pub fn budget_bytes(&self) -> u64 {
+        self.budget_bytes
+    }
+
+    /// Returns the free space on the log's volume.
+    pub fn free_bytes(&self) -> io::Result<u64> {
+        Ok(self.fs.space(&self.directory)?.free)
+    }
+
+    /// Returns the last index to purge so that the entries up to `through` take at most `bytes`, if they take more.
+    pub fn last_beyond(&self, through: u64, bytes: u64) -> Option<u64> {
+        self.index.lock().last_beyond(through, bytes)
     }
 
     /// First and last entry present.

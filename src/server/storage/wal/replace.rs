@@ -8,11 +8,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::index::Index;
-use super::recovery::tidy;
-use super::writer::{BEGIN_SUFFIX, Queue, UNFINISHED_SUFFIX};
+use super::recovery::{Scan, tidy};
+use super::writer::{BEGIN_SUFFIX, UNFINISHED_SUFFIX};
 use super::{Options, Record, Wal};
 use crate::fs::Fs;
 
@@ -30,10 +28,8 @@ pub(super) fn replace(
     let marker = |suffix| folder.join(format!("{first:016x}{suffix}"));
     fs.create(&marker(UNFINISHED_SUFFIX))?;
     fs.sync_folder(folder)?;
-    let index = Arc::new(Mutex::new(Index::default()));
-    let (options, spares) = (Options::default(), files.spares);
-    let queue = Queue::start(Arc::clone(&fs), folder, options, first, spares, Arc::clone(&index))?;
-    let log = Wal { index, queue: Arc::new(queue) };
+    let empty = Scan { index: Index::default(), next_sequence: first, spares: files.spares };
+    let log = Wal::start(Arc::clone(&fs), folder, Options::default(), empty)?;
     for records in records {
         log.write(records?)?;
     }

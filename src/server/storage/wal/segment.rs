@@ -180,6 +180,11 @@ pub(super) fn entry_record_bytes(payload_bytes: usize) -> usize {
     (RECORD_HEAD_BYTES + 16 + payload_bytes).next_multiple_of(8)
 }
 
+/// Returns the most that an entry takes in a segment: its record, a batch record and a commit index record.
+pub fn stored_bytes(payload_bytes: usize) -> u64 {
+    (entry_record_bytes(payload_bytes) + 2 * (RECORD_HEAD_BYTES + 16)) as u64
+}
+
 fn content(kind: u8, mut payload: &[u8]) -> Option<Content> {
     const BATCH: u8 = Kind::Batch as u8;
     const ENTRY: u8 = Kind::Entry as u8;

@@ -264,7 +264,9 @@ impl Writer {
     }
 
     fn ahead_bytes_max(&self) -> u64 {
-        AHEAD_BYTES_MAX.min(self.options.segment_bytes)
+        AHEAD_BYTES_MAX
+            .min(self.options.segment_bytes / 8)
+            .max(AHEAD_BYTES_MIN.min(self.options.segment_bytes))
     }
 
     fn sync(&mut self) -> io::Result<()> {
