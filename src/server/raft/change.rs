@@ -119,7 +119,9 @@ async fn lead_uncounted(
     if *change == Change::Remove(shared.me) && shared.state.members().voters().count() > 1 {
         check(shared, change, on)?;
         // The successor makes the change; without one, openraft lets a removed leader step down.
-        if transfer::to_best(shared, deadline.min(Instant::now() + 2 * shared.timing.election)).await.is_ok()
+        if transfer::to_best(shared, deadline.min(Instant::now() + shared.timing.transfer_timeout()))
+            .await
+            .is_ok()
         {
             return Err(Error::NotLeader);
         }

@@ -23,7 +23,7 @@ pub(super) enum SnapshotData {
     /// One that came from the leader. It gets its name when it is installed, after the vote that
     /// goes with it is durable.
     Received(Box<CheckpointWriter>),
-    /// There was no room for one.
+    /// No checkpoint was written, because the disk is full or no entry has been applied.
     Nothing,
 }
 
@@ -93,7 +93,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (Some(frozen), Some(last)) = (self.frozen.take(), self.last) else {
-            return Err(io::Error::other("no applied state to write to a checkpoint"));
+            return Ok(empty_snapshot());
         };
         let (checkpoints, position) = (self.checkpoints.clone(), position(&last));
         let meta = codec::checkpoint_meta(&last, &self.membership);
@@ -109,7 +109,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             // openraft every error is the end. A checkpoint of nothing is older than any, and changes nothing.
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
                 tracing::warn!(%error, "skipped a checkpoint because the disk is full; the WAL keeps growing");
-                return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Nothing });
+                return Ok(empty_snapshot());
             }
             written => written?,
         };
@@ -120,6 +120,11 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership: self.membership.clone() };
         Ok(Snapshot { meta, snapshot: SnapshotData::File(file) })
     }
+}
+
+/// A snapshot that is older than any other, which openraft ignores.
+fn empty_snapshot() -> Snapshot {
+    Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Nothing }
 }
 
 impl Drop for Builder {

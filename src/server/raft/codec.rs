@@ -160,7 +160,12 @@ struct MembershipDocument {
 fn membership_json(membership: &Membership) -> Vec<u8> {
     let document = MembershipDocument {
         voters: membership.get_joint_config().clone(),
-        members: membership.nodes().map(|(_, member)| member.clone()).collect(),
+        members: membership
+            .nodes()
+            .map(|(_, member)| member)
+            .filter(|member| **member != Member::default())
+            .cloned()
+            .collect(),
     };
     serde_json::to_vec(&document).expect("a membership has only strings, numbers and lists")
 }
@@ -172,7 +177,10 @@ fn membership_from_json(bytes: &[u8]) -> io::Result<Membership> {
     if let Some(field) = unknown {
         return Err(UnsupportedVersion(format!("the membership has the unknown field {field}")).into());
     }
-    let members: BTreeMap<_, _> = document.members.into_iter().map(|member| (member.id, member)).collect();
+    // openraft allows a voter without attributes, and such a voter has no record.
+    let mut members: BTreeMap<_, _> =
+        document.voters.iter().flatten().map(|id| (*id, Member::default())).collect();
+    members.extend(document.members.into_iter().map(|member| (member.id, member)));
     Membership::new(document.voters, members).map_err(|error| bad(error.to_string()))
 }
 

@@ -75,7 +75,7 @@ async fn follow(shared: &Arc<Shared>, followed: Leadership) {
     peer.control.until(false).await;
     // The others may be slow to notice or to answer. A campaign changes the term and ends this.
     while !peer.control.is_up() {
-        let is_voter = shared.state.members().voters().any(|voter| voter.id == shared.me);
+        let is_voter = shared.voters().contains(&shared.me);
         if is_voter && lost_to_quorum(shared, followed).await {
             campaign(shared, followed).await;
         }
@@ -89,6 +89,8 @@ async fn campaign(shared: &Shared, lost: Leadership) {
     if shared.status().term != Term(lost.term) || shared.campaigns.is_any_after(lost.term) {
         return;
     }
+    // The status shows the new term only after the vote is synced. Do not campaign again meanwhile.
+    shared.campaigns.hear(lost.term + 1);
     tracing::info!(leader = %lost.leader, term = lost.term, "starting an election because a quorum lost its connections to the leader");
     if let Err(error) = raft.trigger().elect(false).await {
         tracing::debug!(%error, "cannot campaign");
@@ -97,10 +99,10 @@ async fn campaign(shared: &Shared, lost: Leadership) {
 
 /// Whether a quorum of voters, this one included, has lost its links; and it is our turn.
 async fn lost_to_quorum(shared: &Shared, lost: Leadership) -> bool {
-    let members = shared.state.members();
-    let quorum = members.voters().count() / 2 + 1;
-    let others = members.voters().filter(|voter| voter.id != shared.me && voter.id != lost.leader);
-    let mut asked: FuturesUnordered<_> = others.map(|voter| ask(shared, voter.id, lost)).collect();
+    let voters = shared.voters();
+    let quorum = voters.len() / 2 + 1;
+    let others = voters.into_iter().filter(|voter| *voter != shared.me && *voter != lost.leader);
+    let mut asked: FuturesUnordered<_> = others.map(|voter| ask(shared, voter, lost)).collect();
     let mut agreed = Vec::new();
     while agreed.len() + 1 < quorum {
         match asked.next().await {
@@ -109,11 +111,17 @@ async fn lost_to_quorum(shared: &Shared, lost: Leadership) -> bool {
             None => return false,
         }
     }
+    // A voter that responds a little later may rank higher, and two campaigns would split the vote.
+    let remaining = async {
+        while let Some(rank) = asked.next().await {
+            agreed.extend(rank);
+        }
+    };
+    let _ = timeout(shared.timing.heartbeat / 2, remaining).await;
     let mine = (last_position(shared), Reverse(shared.me));
     if agreed.iter().any(|theirs| *theirs > mine) {
-        // Somebody with a longer log, or a smaller identity, goes first; a campaign begins with a
-        // sync of the candidate's vote, so it needs its time.
-        sleep((2 * shared.timing.heartbeat).max(shared.timing.election / 4)).await;
+        // The voter with the longer log or the lower ID goes first. It syncs its own vote before it asks for ours.
+        sleep(shared.timing.election * 3 / 4).await;
     }
     true
 }
@@ -122,8 +130,8 @@ type Rank = (Option<LogId>, Reverse<MemberId>);
 
 /// The place in the queue of a voter that has lost its link too; none of one that has not.
 async fn ask(shared: &Shared, voter: MemberId, lost: Leadership) -> Option<Rank> {
-    let peer = shared.peers.get(voter)?;
-    match peer.control.request(Request::Lost(lost), shared.timing.heartbeat).await {
+    let peer = shared.peers.get(voter).filter(|peer| peer.control.is_up())?;
+    match peer.control.request(Request::Lost(lost), shared.timing.election).await {
         Ok(Reply::Lost { yes: true, last }) => Some((last, Reverse(voter))),
         _ => None,
     }

@@ -9,13 +9,11 @@
 //!
 //! A member that is rolled back between steps 2 and 3 keeps its data and rejoins when it is upgraded again.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::types::MemberId;
-use kvorum_state::apply::Envelope;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -94,13 +92,6 @@ pub(super) async fn wait_until_settled(shared: &Shared) {
 pub(super) fn require(shared: &Shared, what: &'static str, needed: FeatureLevel) -> Result<(), Error> {
     let current = shared.state.feature_level();
     if needed <= current { Ok(()) } else { Err(Error::FeatureLevelTooLow { what, needed, current }) }
-}
-
-/// Checks that every member can apply a forwarded proposal. A committed entry that they cannot apply would stop
-/// all of them, and again at each restart.
-pub(super) fn check_forwarded(shared: &Shared, proposal: &bytes::Bytes) -> io::Result<()> {
-    let Envelope { command, .. } = codec::forwarded_envelope(proposal)?;
-    require(shared, command.name(), command.feature_level()).map_err(io::Error::other)
 }
 
 #[cfg(test)]

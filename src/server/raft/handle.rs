@@ -48,6 +48,7 @@ impl Handle {
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
         let shared = &*self.shared;
         feature_level::require(shared, command.name(), command.feature_level())?;
+        shared.retention.admit(&command)?;
         if shared.committed() > shared.applied.index() + BACKLOG_MAX {
             return Err(Error::TooManyRequests);
         }
@@ -151,7 +152,7 @@ impl Handle {
     /// then stops. Everybody who waits is answered [`Error::Stopped`].
     pub async fn shutdown(&self, hand_over_within: Duration) {
         let shared = &self.shared;
-        if shared.status().is_leader() && shared.state.members().voters().count() > 1 {
+        if shared.status().is_leader() && shared.voters().len() > 1 {
             let outcome = transfer::to_best(shared, Instant::now() + hand_over_within).await;
             if let Err(error) = outcome {
                 tracing::warn!(%error, "leadership transfer failed");

@@ -26,7 +26,7 @@
 //! refuses members of another epoch on every link. `salvage` says what a damaged disk still has for that.
 //!
 //! **A leader that dies** breaks every follower's link in the same moment; `failover` asks the others
-//! and campaigns at once when a quorum lost it. A leader that falls silent is noticed by openraft's
+//! and campaigns at once when a quorum lost it. A leader that falls silent is noticed by the `election`
 //! timer one to two election timeouts after its last heartbeat.
 //!
 //! **Threads.** Everything here runs on one thread with a runtime of its own, so that no work for
@@ -41,6 +41,7 @@ mod change;
 mod checkpoint;
 mod codec;
 mod courier;
+mod election;
 mod error;
 mod failover;
 mod feature_level;
@@ -57,6 +58,7 @@ mod position;
 mod probes;
 mod proposals;
 mod read_index;
+mod retention;
 mod salvage;
 mod shared;
 mod start;
@@ -66,6 +68,7 @@ mod submit;
 mod surgery;
 #[cfg(test)]
 mod tests;
+mod timing;
 mod transfer;
 mod transport;
 mod types;
@@ -81,7 +84,8 @@ pub use self::position::inspect;
 pub use self::probes::ClockDifference;
 pub use self::proposals::Proposed;
 pub use self::shared::OnApplied;
-pub use self::start::{Start, Timing, start};
+pub use self::start::{Start, start};
 pub use self::status::{Role, Status};
 pub use self::surgery::{Anew, begin_anew};
+pub use self::timing::Timing;
 pub use self::transport::{Names, PREFACE};

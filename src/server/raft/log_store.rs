@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::codec;
+use super::election::ElectionTimer;
 use super::flushed::Flushed;
 use super::leadership::Promise;
 use super::level_store::LevelStore;
@@ -36,12 +37,12 @@ const READ_BYTES: usize = 1 << 20;
 pub(super) struct LogStore {
     wal: Wal,
     levels: LevelStore,
+    election_timer: ElectionTimer,
     promise: Promise,
     committed: Option<LogId>,
     hint: CommittedHint,
     flushed: Flushed,
     purged: Option<LogId>,
-    last: Option<LogId>,
 }
 
 /// The last position known to be committed, which bounds re-apply after a restart. It goes to the disk
@@ -99,25 +100,25 @@ impl LogStore {
             bytes.clone().map(|mut bytes| codec::get_position(&mut bytes)).transpose()
         };
         let purged = position(&recovered.purged.as_ref().map(|(_, position)| position.clone()))?;
-        let last = match (recovered.last, recovered.last_term) {
-            (Some(index), Some(term)) => Some(codec::position(term, index)),
-            _ => None,
-        };
         let vote = recovered.vote.clone().map(|mut bytes| codec::get_vote(&mut bytes)).transpose()?;
         Ok(Self {
             hint: CommittedHint::new(wal.clone()),
             flushed: Flushed::default(),
             wal,
             levels,
+            election_timer: ElectionTimer::default(),
             promise: Promise::new(vote),
             committed: position(&recovered.committed)?,
             purged,
-            last: last.max(purged),
         })
     }
 
     pub(super) fn promise(&self) -> Promise {
         self.promise.clone()
+    }
+
+    pub(super) fn election_timer(&self) -> ElectionTimer {
+        self.election_timer.clone()
     }
 
     pub(super) fn hint(&self) -> CommittedHint {
@@ -210,7 +211,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        Ok(LogState { last_purged_log_id: self.purged, last_log_id: self.last })
+        let last = self.wal.bounds().1.zip(self.wal.terms().pop());
+        let last = last.map(|(index, (term, _))| codec::position(term, index));
+        Ok(LogState { last_purged_log_id: self.purged, last_log_id: last.max(self.purged) })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -219,11 +222,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.promise.set(*vote);
-        write(&self.wal, vec![Record::Vote(codec::vote_bytes(vote))]).await
+        self.election_timer.pause_during(write(&self.wal, vec![Record::Vote(codec::vote_bytes(vote))])).await
     }
 
     /// A hint that bounds re-apply after a restart; nobody waits for it and nothing syncs for it.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.committed = committed;
         *self.hint.waiting.lock() = committed;
         Ok(())
     }
@@ -268,6 +272,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, through: LogId) -> io::Result<()> {
+        self.purged = self.purged.max(Some(through));
         // A purge that is lost in a crash is done again at the next checkpoint.
         self.wal.append_lazily(Record::Purged {
             through: through.index,

@@ -65,6 +65,7 @@ pub(super) struct Peer {
     pub metrics: PeerMetrics,
     health: Mutex<Health>,
     met_at: Mutex<Option<(String, SocketAddr)>>,
+    advertised_urls: Mutex<Vec<String>>,
     close: CancellationToken,
 }
 
@@ -92,6 +93,7 @@ impl Peer {
             metrics: shared.metrics.network.peer(shared.me, member.id),
             health: Mutex::default(),
             met_at: Mutex::default(),
+            advertised_urls: Mutex::default(),
             close: shared.stop.child_token(),
         });
         control_queue.run(shared, &peer);
@@ -108,6 +110,15 @@ impl Peer {
                 () = task => {}
             }
         });
+    }
+
+    /// Records the URLs from the peer's handshake. They differ from the member list if the peer has moved.
+    pub(super) fn set_advertised_urls(&self, urls: Vec<String>) {
+        *self.advertised_urls.lock() = urls;
+    }
+
+    pub(super) fn advertised_urls(&self) -> Vec<String> {
+        self.advertised_urls.lock().clone()
     }
 
     /// It has answered there, under that URL.

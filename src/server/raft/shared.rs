@@ -1,6 +1,6 @@
 //! What the tasks of one member's Raft thread share, and what its [`super::Handle`] reaches.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Timing;
 use super::applied::Applied;
+use super::election::ElectionTimer;
 use super::error::{Error, Fault};
 use super::failover::Campaigns;
 use super::flushed::Flushed;
@@ -30,9 +31,10 @@ use super::log_store::CommittedHint;
 use super::peers::Peers;
 use super::proposals::Proposals;
 use super::read_index::Reads;
+use super::retention::Retention;
 use super::status::{LeaderClock, Status};
 use super::transport::Names;
-use super::types::{Raft, StoredMembership, client_index};
+use super::types::{Raft, StoredMembership, Vote, client_index};
 
 /// Told of every applied change, mostly on the Raft thread: it must be cheap and never wait.
 pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;
@@ -62,6 +64,9 @@ pub(super) struct Shared {
     pub proposals: Proposals,
     pub reads: Reads,
     pub promise: Promise,
+    pub election_timer: ElectionTimer,
+    pub retention: Retention,
+    pub peer_urls: Vec<String>,
     pub led: Led,
     pub peers: Peers,
     pub status: watch::Sender<Status>,
@@ -107,6 +112,12 @@ impl Shared {
         self.raft.get().map_or(0, committed)
     }
 
+    /// Returns the voters that Raft counts now. The applied member list can lag behind them.
+    pub(super) fn voters(&self) -> BTreeSet<MemberId> {
+        let voters = |raft: &Raft| raft.metrics().borrow_watched().membership_config.voter_ids().collect();
+        self.raft.get().map(voters).unwrap_or_default()
+    }
+
     pub(super) fn status(&self) -> Status {
         *self.status.borrow()
     }
@@ -123,6 +134,14 @@ impl Shared {
 
     pub(super) fn membership_applied(&self, membership: &StoredMembership) {
         self.memberships.send_replace(membership.clone());
+    }
+
+    /// Records a heartbeat or an append, unless it comes from a deposed leader.
+    pub(super) fn heard_from_leader(&self, vote: &Vote) {
+        if self.promise.get().is_none_or(|own| own.leader_id.term <= vote.leader_id.term) {
+            self.leader_clock.hear();
+            self.election_timer.reset();
+        }
     }
 
     pub(super) fn met_other_epoch(&self) {

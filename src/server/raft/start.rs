@@ -1,6 +1,5 @@
 //! Starting a member's Raft on a thread of its own.
 
-use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -16,7 +15,6 @@ use kvorum_telemetry::metrics::Metrics;
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use tokio::runtime;
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::applied::Applied;
@@ -28,43 +26,13 @@ use super::log_store::LogStore;
 use super::proposals::Proposals;
 use super::shared::{OnApplied, Shared};
 use super::state_machine::StateMachine;
+use super::timing::Timing;
 use super::transport::{Names, Network};
 use super::types::{Raft, client_index};
 use super::{
-    admit, codec, courier, failover, feature_level, format, heartbeat, read_index, salvage, status, submit,
+    admit, codec, courier, election, failover, feature_level, format, heartbeat, read_index, retention,
+    salvage, status, submit,
 };
-
-/// How often a leader shows itself, and how long its silence is borne (`--heartbeat-interval`,
-/// `--election-timeout`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timing {
-    pub heartbeat: Duration,
-    /// An election begins one to two of these after the last heartbeat.
-    pub election: Duration,
-}
-
-impl Timing {
-    /// Time to resolve a name, and as much again to connect and be welcomed.
-    pub(super) fn dial_timeout(&self) -> Duration {
-        self.election.max(Duration::from_secs(1))
-    }
-
-    /// For how long the answer to a heartbeat counts. Without any for an election timeout a leader takes no writes, so this
-    /// is as long as any way there and back with which such an election timeout works.
-    fn heartbeat_patience(&self) -> Duration {
-        self.heartbeat.max(self.election / 3)
-    }
-
-    /// How long a link may be silent before it counts as dead. Generous, for a busy machine is not a
-    /// dead one: elections do not hang on it.
-    pub(super) fn link_patience(&self) -> Duration {
-        (3 * self.election).max(Duration::from_secs(3))
-    }
-
-    pub(super) fn ping_interval(&self) -> Duration {
-        self.election / 2
-    }
-}
 
 /// Everything a member's Raft stands on.
 pub struct Start {
@@ -90,6 +58,8 @@ pub struct Start {
     pub managed_membership: bool,
     pub feature_levels: FeatureLevels,
     pub on_applied: OnApplied,
+    /// The URLs that this member advertises now. Peers try them beside those in the member list.
+    pub peer_urls: Vec<String>,
     pub names: Names,
     pub metrics: Metrics,
 }
@@ -133,10 +103,14 @@ async fn run(start: Start, config: Config, callers: &Callers, tell: &Tell) {
     }
 }
 
-async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Shared>, StartError> {
+/// Opens the log store and the state machine, and checks that they fit together.
+pub(super) fn open_storage(
+    start: Start,
+    courier: &Courier,
+) -> Result<(Arc<Shared>, LogStore, StateMachine), StartError> {
     let levels = LevelStore::new(start.feature_levels.clone());
     let log = LogStore::open(start.wal.clone(), &start.recovered, levels.clone()).map_err(StartError::Log)?;
-    let shared = share(&start, &callers.courier, &log, levels);
+    let shared = share(&start, courier, &log, levels);
     let state_machine = StateMachine::open(
         start.applier,
         start.checkpoints,
@@ -150,8 +124,14 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     }
     format::check_entries(client_index(state_machine.last()), |range, bytes| start.wal.read(range, bytes))
         .map_err(StartError::Log)?;
+    Ok((shared, log, state_machine))
+}
+
+async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Shared>, StartError> {
+    let pre_vote = start.pre_vote;
+    let (shared, log, state_machine) = open_storage(start, &callers.courier)?;
     let network = Network(Arc::clone(&shared));
-    let raft = Raft::new(start.me, Arc::new(config), network, log, state_machine).await;
+    let raft = Raft::new(shared.me, Arc::new(config), network, log, state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
     // Set once, here.
     let _ = shared.raft.set(raft);
@@ -163,7 +143,9 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     shared.spawn(failover::run(Arc::clone(&shared)));
     shared.spawn(admit::run(Arc::clone(&shared)));
     shared.spawn(feature_level::run(Arc::clone(&shared)));
-    shared.spawn(make_checkpoints(Arc::clone(&shared)));
+    shared.spawn(election::run(Arc::clone(&shared), pre_vote));
+    shared.spawn(retention::limit_wal(Arc::clone(&shared)));
+    shared.spawn(retention::make_checkpoints(Arc::clone(&shared)));
     Ok(shared)
 }
 
@@ -188,6 +170,9 @@ fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -
         proposals: Proposals::new(courier.clone()),
         reads: Default::default(),
         promise: log.promise(),
+        election_timer: log.election_timer(),
+        retention: Default::default(),
+        peer_urls: start.peer_urls.clone(),
         led: Default::default(),
         peers: Default::default(),
         status: watch::Sender::new(status::Status { me: start.me, ..Default::default() }),
@@ -211,30 +196,6 @@ fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -
 /// What one append brings over.
 pub(super) const APPEND_ENTRIES_MAX: u64 = 4096;
 
-/// Nobody waits longer for a checkpoint to arrive.
-const SENT_WITHIN: Duration = Duration::from_secs(600);
-
-/// Asks openraft for a checkpoint whenever the state machine says one is due. openraft drops the log
-/// behind it, but for the entries that it keeps for members that lag. Whoever is being sent the last one needs what came
-/// after it: without that it would be sent the next one, and so on for as long as clients write (etcd waits, too).
-async fn make_checkpoints(shared: Arc<Shared>) {
-    loop {
-        shared.checkpoint_due.notified().await;
-        let since = Instant::now();
-        // The log grows meanwhile.
-        while shared.sending.load(Ordering::Relaxed) > 0
-            && since.elapsed() < SENT_WITHIN
-            && !shared.checkpoints.is_short()
-        {
-            sleep(shared.timing.election).await;
-        }
-        let Ok(raft) = shared.raft() else { return };
-        if raft.trigger().snapshot().await.is_err() {
-            return;
-        }
-    }
-}
-
 async fn close(shared: &Shared) {
     if let Ok(raft) = shared.raft() {
         // An error means that its task is gone already.
@@ -253,15 +214,14 @@ async fn close(shared: &Shared) {
 fn config(start: &Start) -> Result<Config, StartError> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let (heartbeat, election) = (millis(start.timing.heartbeat), millis(start.timing.election));
-    let patience = millis(start.timing.heartbeat_patience());
+    // `heartbeat` and `election` run the timers. openraft uses the three intervals only as the heartbeat timeout,
+    // the vote timeout and the leader lease. All should be one election timeout, but must be ascending.
+    let heartbeat_timeout = heartbeat.max(election.saturating_sub(2));
     let config = Config {
-        // openraft gives an answer no more time than there is between two of its heartbeats, so these are ours.
         enable_heartbeat: false,
-        heartbeat_interval: patience,
-        // An election begins `max` plus a random time between `min` and `max` after the last
-        // heartbeat. `min` is also how long openraft waits for a vote, which costs the voter a sync:
-        // on a slow disk one heartbeat interval would be too little.
-        election_timeout_min: patience + 1,
+        enable_elect: false,
+        heartbeat_interval: heartbeat_timeout,
+        election_timeout_min: heartbeat_timeout + 1,
         election_timeout_max: election,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: start.catchup_entries,
@@ -269,7 +229,9 @@ fn config(start: &Start) -> Result<Config, StartError> {
         enable_pre_vote: Some(start.pre_vote),
         enable_leader_restore: Some(false),
         removed_leader_step_down: StepDownPolicy::After(20),
-        install_snapshot_timeout: 600_000,
+        install_snapshot_timeout: millis(start.timing.install_timeout()),
+        // A follower that restarts on an older copy of its data catches up.
+        allow_log_reversion: Some(true),
         // Each advance of the commit index waits here while one long entry is applied. When it is full, openraft
         // stands still, heartbeats included.
         state_machine_channel_size: Some(1 << 20),

@@ -13,8 +13,8 @@ use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Applier, Envelope, Outcome, Rejection};
-use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::CheckpointFile;
+use kvorum_storage::{Checkpoints, wal};
 use kvorum_telemetry::metrics::Timings;
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -34,9 +34,9 @@ use super::types::{
 
 /// Entries applied before other tasks of the Raft thread get their turn (a heartbeat must not wait).
 const TURN_ENTRIES: usize = 128;
-/// A checkpoint is due after so many bytes of entries, however few they are ...
-const CHECKPOINT_BYTES: usize = 256 << 20;
-/// ... and after so long, if anything was applied at all.
+/// The WAL size is checked this many times per budget of applied bytes.
+const SIZE_CHECKS_PER_BUDGET: u64 = 64;
+/// A checkpoint is due after this time if any entry was applied.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// For so many times as long as the last one took to write there is none for the number of entries alone: under load a
 /// large state would be written all the time, on the disk that the log waits for.
@@ -50,6 +50,8 @@ pub(super) struct StateMachine {
     checkpoints: Checkpoints,
     latest: Latest,
     since_checkpoint: SinceCheckpoint,
+    /// Applied since the WAL size was last checked.
+    unchecked_bytes: u64,
     snapshot_count: u64,
     answers: Vec<(u64, Answer)>,
     shared: Arc<Shared>,
@@ -78,7 +80,7 @@ impl Worker {
 
 struct SinceCheckpoint {
     entries: u64,
-    bytes: usize,
+    bytes: u64,
     when: Instant,
     writing: Arc<Writing>,
 }
@@ -92,10 +94,10 @@ impl SinceCheckpoint {
         (self.entries, self.bytes, self.when) = (0, 0, Instant::now());
     }
 
-    fn is_due(&self, snapshot_count: u64) -> bool {
+    fn is_due(&self, snapshot_count: u64, wal_budget: u64) -> bool {
         let rest = CHECKPOINT_REST * self.writing.last_took();
         (self.entries > snapshot_count && self.when.elapsed() >= rest)
-            || self.bytes >= CHECKPOINT_BYTES
+            || self.bytes >= wal_budget / 2
             || (self.entries > 0 && self.when.elapsed() >= CHECKPOINT_INTERVAL)
     }
 }
@@ -126,6 +128,7 @@ impl StateMachine {
             checkpoints,
             latest: Latest::new(file),
             since_checkpoint: SinceCheckpoint::new(),
+            unchecked_bytes: 0,
             snapshot_count,
             answers: Vec::new(),
             shared,
@@ -177,7 +180,7 @@ impl StateMachine {
 
     async fn apply_proposal(&mut self, term: u64, index: u64, proposal: &Proposal) -> io::Result<()> {
         let envelope = codec::decode_envelope(proposal)?;
-        self.since_checkpoint.bytes += proposal.0.len();
+        self.count_bytes(wal::stored_bytes(proposal.0.len()));
         let (id, term, index) = (envelope.id, Term(term), LogIndex(index + 1));
         let outcome = if self.worker()?.applier.is_long(&envelope.command) {
             // Whoever was served before it has its answer first.
@@ -212,10 +215,21 @@ impl StateMachine {
         Ok(())
     }
 
+    fn count_bytes(&mut self, bytes: u64) {
+        self.since_checkpoint.bytes += bytes;
+        self.unchecked_bytes += bytes;
+        if self.unchecked_bytes >= self.shared.wal.budget_bytes() / SIZE_CHECKS_PER_BUDGET {
+            self.unchecked_bytes = 0;
+            self.shared.retention.grown.notify_one();
+        }
+    }
+
     fn end_batch(&mut self) {
         self.shared.applied.advance(client_index(self.last));
         self.shared.proposals.answer(self.answers.drain(..));
-        if self.since_checkpoint.is_due(self.snapshot_count) && !self.since_checkpoint.writing.is_busy() {
+        if self.since_checkpoint.is_due(self.snapshot_count, self.shared.wal.budget_bytes())
+            && !self.since_checkpoint.writing.is_busy()
+        {
             self.shared.checkpoint_due.notify_one();
         }
     }
@@ -284,8 +298,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
-        if self.since_checkpoint.writing.is_busy() {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        if !force && self.since_checkpoint.writing.is_busy() {
             return None;
         }
         Some(self.get_snapshot_builder().await)

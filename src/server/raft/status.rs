@@ -203,11 +203,11 @@ fn is_alone(shared: &Shared, metrics: &Metrics) -> bool {
     metrics.membership_config.voter_ids().all(|voter| voter == shared.me)
 }
 
-fn has_lost_quorum(shared: &Shared, metrics: &Metrics) -> bool {
+pub(super) fn has_lost_quorum(shared: &Shared, metrics: &Metrics) -> bool {
     // Before the first answer, the silence counts from the election.
     let silence = match metrics.last_quorum_acked {
         Some(acked) => Some(openraft::Instant::elapsed(&*acked)),
-        None => shared.leader_clock.elected().map(|elected| elected.elapsed()),
+        None => shared.election_timer.started().map(|elected| elected.elapsed()),
     };
     !is_alone(shared, metrics) && silence.is_some_and(|silence| silence > 2 * shared.timing.election)
 }

@@ -19,7 +19,7 @@ pub(super) async fn to(shared: &Arc<Shared>, target: MemberId, deadline: Instant
     }
     // A new leader may not have applied yet who the voters are.
     shared.reads.wait().await?;
-    if !votes(shared)?.contains(&target) {
+    if !shared.voters().contains(&target) {
         return Err(Error::BadTransferee);
     }
     if target == shared.me {
@@ -55,7 +55,7 @@ pub(super) async fn to_best(shared: &Arc<Shared>, deadline: Instant) -> Result<(
     let mut outcome = Err(Error::BadTransferee);
     while let Some(target) = best(shared, &asked)? {
         asked.insert(target);
-        let patience = deadline.min(Instant::now() + shared.timing.election);
+        let patience = deadline.min(Instant::now() + shared.timing.transfer_timeout());
         tokio::select! {
             handed = hand_over(shared, target, began_at, patience) => outcome = handed,
             () = gone(shared, target) => tracing::warn!(to = %target, "lost the connection to the transferee"),
@@ -75,7 +75,7 @@ pub(super) async fn to_best(shared: &Arc<Shared>, deadline: Instant) -> Result<(
 /// then nobody can be elected.
 fn best(shared: &Shared, asked: &BTreeSet<MemberId>) -> Result<Option<MemberId>, Error> {
     let replicated = shared.raft()?.metrics().borrow_watched().replication.clone().unwrap_or_default();
-    let votes = votes(shared)?;
+    let votes = shared.voters();
     let linked = shared.peers.states().into_iter().filter_map(|state| Some((state.id, state.active_since?)));
     let linked: Vec<_> = linked.filter(|(id, _)| votes.contains(id)).collect();
     let agreeing = linked.len() + usize::from(votes.contains(&shared.me));
@@ -95,11 +95,6 @@ async fn gone(shared: &Shared, target: MemberId) {
     if let Some(peer) = shared.peers.get(target) {
         peer.control.until(false).await;
     }
-}
-
-/// Who votes now. A voter that has not begun to is none yet, see [`super::admit`].
-fn votes(shared: &Shared) -> Result<BTreeSet<MemberId>, Error> {
-    Ok(shared.raft()?.metrics().borrow_watched().membership_config.voter_ids().collect())
 }
 
 async fn hand_over(

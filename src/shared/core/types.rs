@@ -70,6 +70,12 @@ impl fmt::Display for LogIndex {
     }
 }
 
+impl From<u64> for MemberId {
+    fn from(id: u64) -> Self {
+        Self(id)
+    }
+}
+
 impl FromStr for MemberId {
     type Err = std::num::ParseIntError;
     fn from_str(text: &str) -> Result<Self, Self::Err> {

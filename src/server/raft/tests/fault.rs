@@ -19,6 +19,7 @@ struct Breaking {
     /// It is full all at once: no checkpoint is written to its end.
     overflows: Arc<AtomicBool>,
     slow: Arc<AtomicBool>,
+    volume_bytes: Option<u64>,
 }
 
 struct BreakingFile {
@@ -66,7 +67,7 @@ impl Fs for Breaking {
 
     fn space(&self, _folder: &Path) -> io::Result<Space> {
         let free = if self.full.load(Ordering::SeqCst) { 0 } else { u64::MAX };
-        Ok(Space { total: u64::MAX, free })
+        Ok(Space { total: self.volume_bytes.unwrap_or(u64::MAX), free })
     }
 }
 
@@ -197,5 +198,42 @@ async fn a_failed_sync_is_a_fault_and_acknowledges_nothing() {
         answer = handle.propose(put("after")) => panic!("{answer:?}"),
         fault = timeout(PATIENCE, handle.fault()) => assert!(fault.unwrap().0.contains("the disk is gone")),
     }
+    handle.shutdown(Duration::ZERO).await;
+}
+
+#[tokio::test]
+async fn the_wal_stays_within_half_of_a_small_volume() {
+    const VOLUME: u64 = 32 << 20;
+    let disk = Breaking { volume_bytes: Some(VOLUME), ..Breaking::default() };
+    let member = TestMember::new(1).await;
+    let options = member.options(Arc::new(disk.clone()), 100_000, TIMING);
+    let handle = crate::start(Start { catchup_entries: 5000, ..options }).unwrap();
+    handle.found(vec![member.as_member(false)]).await.unwrap();
+    let write = async || {
+        // The unknown lease makes it take space in the WAL only, so checkpoints stay small.
+        let Command::Put(op) = put("key") else { unreachable!() };
+        let op = PutOp { value: vec![0; 100_000].into(), lease: LeaseId(1), ..op };
+        let is_logged = matches!(handle.propose(Command::Put(op)).await, Err(Error::Rejected(_)));
+        let files = std::fs::read_dir(member.disk.path().join("wal")).unwrap();
+        let bytes: u64 = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum();
+        assert!(bytes <= VOLUME / 2, "{bytes}");
+        is_logged
+    };
+    for _ in 0..500 {
+        assert!(write().await);
+    }
+
+    // Without space for a checkpoint, the member refuses puts until there is space again.
+    disk.full.store(true, Ordering::SeqCst);
+    while write().await {}
+    assert_eq!(handle.propose(put("key")).await, Err(Error::TooManyRequests));
+    handle.propose(Command::Compact { revision: Revision(1), physical: false }).await.unwrap();
+    disk.full.store(false, Ordering::SeqCst);
+    let resumes = async {
+        while !write().await {
+            tokio::time::sleep(TIMING.heartbeat).await;
+        }
+    };
+    timeout(PATIENCE, resumes).await.unwrap();
     handle.shutdown(Duration::ZERO).await;
 }

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 mod far;
 mod fault;
 mod feature_level;
+mod storage_suite;
 
 use super::*;
 use kvorum_core::clock::WallClock;
@@ -90,14 +91,13 @@ impl TestMember {
         self.start_on(Arc::new(Disk::default()), snapshot_count, timing);
     }
 
-    fn start_on(&mut self, fs: Arc<dyn Fs>, snapshot_count: u64, timing: Timing) {
+    fn options(&self, fs: Arc<dyn Fs>, snapshot_count: u64, timing: Timing) -> Start {
         let options = wal::Options { segment_bytes: 1 << 20, ..wal::Options::default() };
         let (wal, recovered) = Wal::open_on(fs.clone(), &self.disk.path().join("wal"), options).unwrap();
         let checkpoints = Checkpoints::open_on(fs, &self.disk.path().join("snap"), 2).unwrap();
         let applier = Applier::new();
-        let state = applier.state();
         let (isolated, nameless) = (Arc::clone(&self.isolated), Arc::clone(&self.nameless));
-        let handle = super::start(Start {
+        Start {
             me: self.id,
             cluster: ClusterId(7),
             epoch: Epoch::default(),
@@ -115,6 +115,7 @@ impl TestMember {
             feature_levels: self.feature_levels.clone(),
             on_applied: Box::new(|_, _| {}),
             metrics: Metrics::new(false),
+            peer_urls: self.as_member(false).peer_urls,
             names: Names::by(move |_| {
                 let answer = if isolated.load(Ordering::SeqCst) {
                     Err(io::ErrorKind::NotFound.into())
@@ -125,8 +126,13 @@ impl TestMember {
                 };
                 async move { answer }
             }),
-        })
-        .unwrap();
+        }
+    }
+
+    fn start_on(&mut self, fs: Arc<dyn Fs>, snapshot_count: u64, timing: Timing) {
+        let options = self.options(fs, snapshot_count, timing);
+        let state = options.applier.state();
+        let handle = super::start(options).unwrap();
         let accepting = tokio::spawn(accept(
             Arc::clone(&self.listener),
             handle.clone(),

@@ -24,8 +24,6 @@ use crate::types::TypeConfig;
 /// Appends under way at once, each of about 1 MiB at most. Deeper pipelines only make batches
 /// smaller: what does not fit waits in the log and goes out together.
 const WINDOW: usize = 4;
-/// A follower that has not answered for so long is not going to: its disk hangs, or it does.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
 
 type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -95,6 +93,12 @@ impl Append {
         .boxed()
     }
 
+    /// openraft does not purge entries that are in flight, so a full WAL cannot wait long for a follower.
+    fn response_timeout(&self) -> Duration {
+        let Shared { timing, retention, .. } = &*self.shared;
+        if retention.is_full() { timing.link_timeout() } else { timing.store_timeout() }
+    }
+
     /// Dials once the control link is up, which redials by itself. Not for ever: openraft keeps the
     /// entries that are on their way.
     async fn dial(&self) -> io::Result<Connection> {
@@ -162,16 +166,22 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         &mut self,
         connection: &mut Connection,
     ) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
+        let (check_interval, mut waited) = (self.home.shared.timing.link_timeout(), Duration::ZERO);
         loop {
             if self.ended && self.under_way == 0 {
                 return Ok(None);
             }
             let takes_more = !self.ended && self.under_way < WINDOW;
             tokio::select! {
-                frame = timeout(ANSWER_PATIENCE, connection.reader.next()) => match frame {
+                frame = timeout(check_interval, connection.reader.next()) => match frame {
                     Ok(frame) => return self.answered(Reply::get(frame?)?),
                     Err(_) if self.under_way == 0 => {}
-                    Err(late) => return Err(late.into()),
+                    Err(late) => {
+                        waited += check_interval;
+                        if waited >= self.home.response_timeout() {
+                            return Err(late.into());
+                        }
+                    }
                 },
                 request = self.requests.next(), if takes_more => match request {
                     Some(request) => self.send_or_hold(connection, request).await?,

@@ -141,7 +141,7 @@ impl ControlQueue {
                     batch.drain(..).for_each(|(request, waiter)| exchange.ask(&request, waiter));
                     writer.send(&mut exchange.out).await
                 }
-                now = ping.tick() => match exchange.ping(now, shared.timing.link_patience()) {
+                now = ping.tick() => match exchange.ping(now, shared.timing.link_timeout()) {
                     Ok(()) => writer.send(&mut exchange.out).await,
                     Err(error) => Err(error),
                 },

@@ -2,15 +2,17 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use futures::future::{Either, select};
 use kvorum_core::dial;
 use kvorum_core::feature::MemberLevels;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::PREFACE;
 use super::frame::{FrameReader, FrameWriter};
@@ -26,13 +28,15 @@ pub(super) struct Connection {
     pub peer_levels: MemberLevels,
 }
 
-/// Dials `peer`, wherever the replicated state says it is now.
+/// Dials `peer` at its URLs in the member list, then at those that it advertised when it last dialed us.
 pub(super) async fn dial(shared: &Arc<Shared>, peer: &Peer, link: Link) -> io::Result<Connection> {
     let members = shared.state.members();
     let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
     let mut error = io::Error::new(io::ErrorKind::NotFound, format!("member {} has no peer URL", peer.id));
-    // First the one where it was last.
-    let mut urls: Vec<&String> = urls.iter().collect();
+    let advertised = peer.advertised_urls();
+    let mut urls: Vec<&String> =
+        urls.iter().chain(advertised.iter().filter(|url| !urls.contains(url))).collect();
+    // The URL that worked last goes first.
     urls.sort_by_key(|url| peer.met_at(url).is_none());
     for url in urls {
         match dial_url(shared, peer, link, url).await {
@@ -43,30 +47,46 @@ pub(super) async fn dial(shared: &Arc<Shared>, peer: &Peer, link: Link) -> io::R
     Err(error)
 }
 
+/// Reuses the address of a live control connection, so that failover does not depend on DNS. Otherwise resolves
+/// the URL, and tries the last known address if DNS is slow or down. A stale address is safe because the
+/// handshake checks the member ID.
 async fn dial_url(shared: &Arc<Shared>, peer: &Peer, link: Link, url: &str) -> io::Result<Connection> {
-    let places = places(shared, peer, url).await?;
+    let connect = |addresses| connect(shared, peer, link, url, addresses);
+    let lookup = pin!(shared.names.addresses(url, shared.timing.dns_timeout()));
+    let Some(last) = peer.met_at(url) else { return connect(lookup.await?).await };
+    if peer.control.is_up() {
+        return connect(vec![last]).await;
+    }
+    let fallback = pin!(async {
+        loop {
+            sleep(shared.timing.dns_fallback_delay()).await;
+            if let Ok(connection) = connect(vec![last]).await {
+                return connection;
+            }
+        }
+    });
+    match select(lookup, fallback).await {
+        Either::Left((Err(error), _)) if error.kind() != io::ErrorKind::NotFound => connect(vec![last]).await,
+        Either::Left((addresses, _)) => connect(addresses?).await,
+        Either::Right((connection, _)) => Ok(connection),
+    }
+}
+
+async fn connect(
+    shared: &Arc<Shared>,
+    peer: &Peer,
+    link: Link,
+    url: &str,
+    addresses: Vec<SocketAddr>,
+) -> io::Result<Connection> {
     let attempt = async {
-        let stream = dial::connect(&places).await?;
-        let at = stream.peer_addr()?;
+        let stream = dial::connect(&addresses).await?;
+        let address = stream.peer_addr()?;
         let connection = greet(shared, peer, link, stream).await?;
-        peer.met(url, at);
+        peer.met(url, address);
         Ok(connection)
     };
     timeout(shared.timing.dial_timeout(), attempt).await?
-}
-
-/// Where the peer is: where it is connected already, for a new leader needs links that were not there before; else where
-/// its name leads. While nobody answers for names, where it was last: whoever is there by now says who it is.
-async fn places(shared: &Shared, peer: &Peer, url: &str) -> io::Result<Vec<SocketAddr>> {
-    let last = peer.met_at(url);
-    if let Some(last) = last.filter(|_| peer.control.is_up()) {
-        return Ok(vec![last]);
-    }
-    match (shared.names.addresses(url, shared.timing.dial_timeout()).await, last) {
-        // Whoever says that there is no such name has answered.
-        (Err(error), Some(last)) if error.kind() != io::ErrorKind::NotFound => Ok(vec![last]),
-        (answer, _) => answer,
-    }
 }
 
 async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: TcpStream) -> io::Result<Connection> {
@@ -76,7 +96,9 @@ async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: TcpStream)
     let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
     let mut greeting = BytesMut::from(PREFACE);
     let (epoch, levels) = (shared.epoch.clone(), shared.levels.get());
-    Hello { cluster: shared.cluster.0, from: shared.me, to: peer.id, link, epoch, levels }.put(&mut greeting);
+    let peer_urls = shared.peer_urls.clone();
+    Hello { cluster: shared.cluster.0, from: shared.me, to: peer.id, link, epoch, levels, peer_urls }
+        .put(&mut greeting);
     writer.send(&mut greeting).await?;
     let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
     let (welcome, peer_levels) = Welcome::get(reader.next().await?)?;
@@ -117,8 +139,7 @@ fn incompatible(own: MemberLevels, peer: MemberLevels) -> io::Error {
 pub(super) fn tune(stream: &TcpStream, timing: &Timing) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    socket.set_tcp_user_timeout(Some(timing.link_patience()))?;
-    let keepalive =
-        TcpKeepalive::new().with_time(timing.link_patience()).with_interval(timing.link_patience());
+    socket.set_tcp_user_timeout(Some(timing.link_timeout()))?;
+    let keepalive = TcpKeepalive::new().with_time(timing.link_timeout()).with_interval(timing.link_timeout());
     socket.set_tcp_keepalive(&keepalive)
 }

@@ -31,6 +31,9 @@ impl Lag {
             let metrics = metrics.borrow_watched();
             (metrics.last_log_index.unwrap_or(0), metrics.snapshot.map_or(0, |last| last.index))
         };
+        if reached < checkpoint && shared.retention.is_full() {
+            return true;
+        }
         if checkpoint <= reached.saturating_add(shared.catchup_entries) {
             self.since = None;
             return false;

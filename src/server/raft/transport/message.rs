@@ -42,6 +42,8 @@ pub(super) struct Hello {
     /// Which life of the cluster the sender belongs to.
     pub epoch: Epoch,
     pub levels: MemberLevels,
+    /// The URLs that the sender advertises. Kvorum 0.1 sends none.
+    pub peer_urls: Vec<String>,
 }
 
 /// The answer to [`Hello`].
@@ -139,6 +141,7 @@ impl Hello {
             body.put_u8(self.link as u8);
             codec::put_bytes(body, self.epoch.to_string().as_bytes());
             put_levels(body, self.levels);
+            codec::put_bytes(body, self.peer_urls.join(",").as_bytes());
         });
     }
 
@@ -156,7 +159,7 @@ impl Hello {
             other => return Err(bad(format!("link {other} is unknown; links 1 to 4 are known"))),
         };
         let epoch = get_epoch(body)?;
-        Ok(Self { cluster, from, to, link, epoch, levels: get_levels(body)? })
+        Ok(Self { cluster, from, to, link, epoch, levels: get_levels(body)?, peer_urls: get_urls(body)? })
     }
 }
 
@@ -182,6 +185,12 @@ fn get_levels(body: &mut Bytes) -> io::Result<MemberLevels> {
     }
     let mut level = || get_u32(body).map(FeatureLevel);
     Ok(MemberLevels { stored: level()?, allowed: level()?, supported: level()? })
+}
+
+fn get_urls(body: &mut Bytes) -> io::Result<Vec<String>> {
+    const URLS_MAX: usize = 8;
+    let urls = if body.is_empty() { Bytes::new() } else { codec::get_bytes(body)? };
+    Ok(String::from_utf8_lossy(&urls).split_terminator(',').take(URLS_MAX).map(str::to_owned).collect())
 }
 
 impl Welcome {

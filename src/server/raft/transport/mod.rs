@@ -7,7 +7,7 @@
 //! entries, and entries never behind a snapshot.
 //!
 //! ```text
-//! dialler: PREFACE, Hello (cluster, who I am, whom I mean, which link, epoch, feature levels)
+//! dialler: PREFACE, Hello (cluster, who I am, whom I mean, which link, epoch, feature levels, my peer URLs)
 //! other:   Welcome (accepted | other cluster | not me | removed | other epoch | incompatible), feature levels
 //! then frames: requests from the dialler, answers to it
 //! ```

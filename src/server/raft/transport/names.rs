@@ -39,7 +39,13 @@ impl Names {
             Some(url::Host::Ipv4(ip)) => vec![ip.into()],
             Some(url::Host::Ipv6(ip)) => vec![ip.into()],
             Some(url::Host::Domain(name)) => {
-                tokio::time::timeout(within, (self.0)(name.to_owned())).await??
+                let timed_out = |_| {
+                    io::Error::new(
+                        io::ErrorKind::TimedOut,
+                        format!("DNS lookup of {name} took over {within:?}"),
+                    )
+                };
+                tokio::time::timeout(within, (self.0)(name.to_owned())).await.map_err(timed_out)??
             }
             None => return Err(invalid(format!("peer URL {url:?} has no host"))),
         };
@@ -60,8 +66,8 @@ mod tests {
         assert_eq!(of("http://10.0.0.1:2380").await, Ok(vec!["10.0.0.1:2380".parse().unwrap()]));
         assert_eq!(of("http://m1:2380").await, Ok(vec!["10.0.0.9:2380".parse().unwrap()]));
         for tls in ["https://10.0.0.1:2380", "HTTPS://m1:2380", "unixs://m1:2380"] {
-            assert!(of(tls).await.is_err_and(|why| why.starts_with("TLS comes in a later release")), "{tls}");
+            assert!(of(tls).await.is_err_and(|why| why == kvorum_core::types::TLS_LATER), "{tls}");
         }
-        assert!(of("unix://m1:2380").await.is_err_and(|why| why.contains("only http://HOST:PORT")));
+        assert!(of("unix://m1:2380").await.is_err_and(|why| why.contains("http://HOST:PORT")));
     }
 }

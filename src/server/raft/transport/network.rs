@@ -13,8 +13,8 @@ use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::append::Append;
@@ -75,7 +75,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 impl Client {
     async fn ask(&self, request: Request, option: &RPCOption) -> Result<Reply, RPCError<TypeConfig>> {
-        self.peer.control.request(request, option.soft_ttl()).await.map_err(|error| rpc_error(&error))
+        self.peer.control.request(request, option.hard_ttl()).await.map_err(|error| rpc_error(&error))
     }
 }
 
@@ -87,14 +87,24 @@ async fn heartbeat(
 ) -> AppendAnswer {
     shared.led.tells(&request.vote, request.leader_commit);
     // At its own limit openraft drops this, and nobody would count it.
-    let within = option.hard_ttl() * 9 / 10;
+    let within = option.hard_ttl() * 19 / 20;
     let reply = peer.control.request(Request::Append(request), within).await;
     // To whom there is no link, nothing was sent.
     if reply.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
         shared.metrics.server.heartbeat_failures.inc();
     }
     match reply.map_err(|error| rpc_error(&error))? {
-        Reply::Append(result) => Ok(result),
+        Reply::Append(result) => {
+            // A heartbeat refers to an entry that the follower has acknowledged.
+            if let Err(StreamAppendError::Conflict(entry)) = &result {
+                tracing::warn!(
+                    peer = %peer.id,
+                    index = entry.index + 1,
+                    "follower lost acknowledged entries, so its data directory was rolled back; replicating them again"
+                );
+            }
+            Ok(result)
+        }
         other => Err(wrong(&other, "a heartbeat")),
     }
 }
@@ -137,8 +147,15 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let own_last = request.last_log_id;
         match self.ask(Request::Vote(request), &option).await? {
-            Reply::Vote(response) => Ok(response),
+            Reply::Vote(response) => {
+                // Let the member with the longer log campaign first.
+                if response.last_log_id > own_last {
+                    self.shared.election_timer.reset_after(2 * self.shared.timing.election);
+                }
+                Ok(response)
+            }
             other => Err(wrong(&other, "a vote")),
         }
     }

@@ -20,7 +20,7 @@ use super::dial::tune;
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Hello, Link, Propose, Refused, Reply, Request, Welcome};
 use super::{PREFACE, snapshot};
-use crate::codec::bad;
+use crate::codec::{self, bad};
 use crate::shared::Shared;
 use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
 use crate::{change, failover, feature_level, found, leadership, read_index};
@@ -66,6 +66,7 @@ async fn greet_and_serve(shared: &Arc<Shared>, mut stream: TcpStream) -> io::Res
     }
     let peer = shared.peers.get(hello.from);
     if let (Link::Control, Some(peer)) = (hello.link, &peer) {
+        peer.set_advertised_urls(hello.peer_urls.clone());
         peer.control.call_back();
     }
     let metrics =
@@ -146,7 +147,7 @@ async fn serve_append(shared: &Arc<Shared>, reader: Reader, mut writer: FrameWri
             // The answers already owed still go out; the connection ends behind them.
             Ok(_) | Err(_) => return None,
         };
-        shared.leader_clock.hear();
+        shared.heard_from_leader(&request.vote);
         Some((request, (reader, shared)))
     });
     let mut answers = Box::pin(raft(shared)?.stream_append(requests).fuse());
@@ -202,7 +203,7 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
     let raft = shared.raft().ok()?;
     Some(match request {
         Request::Append(request) => {
-            shared.leader_clock.hear();
+            shared.heard_from_leader(&request.vote);
             let prev = request.prev_log_id;
             let response = raft.append_entries(request).await.ok()?;
             if response.is_conflict() && prev.is_none() {
@@ -254,7 +255,7 @@ async fn serve_forward(
                         // The connection, and who proposed over it, may have gone.
                         let _ = refuse.send((term, sequence));
                     };
-                    match feature_level::check_forwarded(shared, &proposal) {
+                    match check_forwarded(shared, &proposal) {
                         Ok(()) => write(raft, term, proposal, refused).await?,
                         Err(error) => {
                             // The follower retries until its request times out.
@@ -276,6 +277,15 @@ async fn serve_forward(
             }
         }
     }
+}
+
+/// Checks that every member can apply a forwarded proposal. A committed entry that they cannot apply would stop
+/// all of them, and again at each restart.
+fn check_forwarded(shared: &Shared, proposal: &Bytes) -> io::Result<()> {
+    let command = codec::forwarded_envelope(proposal)?.command;
+    feature_level::require(shared, command.name(), command.feature_level())
+        .and_then(|()| shared.retention.admit(&command))
+        .map_err(io::Error::other)
 }
 
 /// Hands a proposal to openraft, for the log of this `term` only. `refused` is called when it

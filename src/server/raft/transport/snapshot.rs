@@ -3,7 +3,6 @@
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kvorum_storage::checkpoint::{CheckpointFile, CheckpointWriter};
@@ -22,10 +21,6 @@ use crate::shared::{Sending, Shared};
 use crate::types::{Snapshot, SnapshotMeta, Vote};
 
 const PIECE_BYTES: usize = 1 << 20;
-/// A receiver that takes no piece for so long is not going to.
-const PIECE_PATIENCE: Duration = Duration::from_secs(30);
-/// Syncing and restoring a large checkpoint takes its time.
-const INSTALL_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Sends `file` and waits until the receiver installed it; answers with the receiver's vote.
 pub(super) async fn send(
@@ -38,7 +33,7 @@ pub(super) async fn send(
     let _sending = Sending::begin(shared);
     let mut connection = dial(shared, peer, Link::Snapshot).await?;
     tracing::info!(peer = %peer.id, index = file.position.index + 1, bytes = file.size_bytes, "sending snapshot");
-    put(&mut connection.writer, &SnapshotPart::Head { vote, meta: file.meta.clone() }).await?;
+    put(shared, &mut connection.writer, &SnapshotPart::Head { vote, meta: file.meta.clone() }).await?;
     let mut from = shared.checkpoints.read_raw(file)?;
     loop {
         let (piece, read_on) = spawn_blocking(move || read_piece(&mut from).map(|piece| (piece, from)))
@@ -48,10 +43,10 @@ pub(super) async fn send(
             break;
         }
         from = read_on;
-        put(&mut connection.writer, &SnapshotPart::Piece(piece)).await?;
+        put(shared, &mut connection.writer, &SnapshotPart::Piece(piece)).await?;
     }
-    put(&mut connection.writer, &SnapshotPart::End).await?;
-    match Reply::get(timeout(INSTALL_PATIENCE, connection.reader.next()).await??)? {
+    put(shared, &mut connection.writer, &SnapshotPart::End).await?;
+    match Reply::get(timeout(shared.timing.install_timeout(), connection.reader.next()).await??)? {
         Reply::Snapshot(vote) => {
             transfer.done();
             Ok(vote)
@@ -66,10 +61,10 @@ fn read_piece(from: &mut impl Read) -> io::Result<Bytes> {
     Ok(piece.into())
 }
 
-async fn put(writer: &mut FrameWriter, part: &SnapshotPart) -> io::Result<()> {
+async fn put(shared: &Shared, writer: &mut FrameWriter, part: &SnapshotPart) -> io::Result<()> {
     let mut out = BytesMut::new();
     part.put(&mut out);
-    timeout(PIECE_PATIENCE, writer.send(&mut out)).await?
+    timeout(shared.timing.store_timeout(), writer.send(&mut out)).await?
 }
 
 /// Takes one snapshot in and has it installed.
@@ -89,7 +84,7 @@ pub(super) async fn receive(
     spawn_blocking(move || checkpoints.drop_older()).await.map_err(io::Error::other)??;
     let mut file = Box::new(shared.checkpoints.receive(checkpoint::position(&last))?);
     loop {
-        match SnapshotPart::get(timeout(PIECE_PATIENCE, reader.next()).await??)? {
+        match SnapshotPart::get(timeout(shared.timing.store_timeout(), reader.next()).await??)? {
             SnapshotPart::Piece(piece) => file = write_piece(file, piece).await?,
             SnapshotPart::End => break,
             SnapshotPart::Head { .. } => {

@@ -15,7 +15,7 @@ use super::command::{Command, Envelope};
 use super::outcome::{Outcome, Rejection};
 use super::proposals::Proposals;
 use super::state::{Cluster, State};
-use crate::mvcc::{Event, IsAwaited, Leases, Op, TxnOp, WriteTxn};
+use crate::mvcc::{Event, IsAwaited, Leases, WriteTxn};
 
 /// What applying one entry came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ impl Applier {
         if cluster.alarms.has(AlarmKind::Corrupt) && touches_keys(command) {
             return Err(Rejection::Corrupt);
         }
-        if cluster.alarms.has(AlarmKind::NoSpace) && puts(command) {
+        if cluster.alarms.has(AlarmKind::NoSpace) && command.may_put() {
             return Err(Rejection::NoSpace);
         }
         Ok(())
@@ -254,21 +254,4 @@ struct Done {
 /// What the alarm CORRUPT forbids.
 fn touches_keys(command: &Command) -> bool {
     matches!(command, Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) | Command::Compact { .. })
-}
-
-/// What the alarm NOSPACE forbids: whatever might put, on whichever path.
-fn puts(command: &Command) -> bool {
-    match command {
-        Command::Put(_) => true,
-        Command::Txn(op) => txn_puts(op),
-        _ => false,
-    }
-}
-
-fn txn_puts(op: &TxnOp) -> bool {
-    op.success.iter().chain(&op.failure).any(|step| match step {
-        Op::Put(_) => true,
-        Op::Txn(op) => txn_puts(op),
-        Op::Range(_) | Op::Delete(_) => false,
-    })
 }

@@ -7,7 +7,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
-use crate::mvcc::{DeleteOp, PutOp, TxnOp};
+use crate::mvcc::{DeleteOp, Op, PutOp, TxnOp};
 
 /// Identity of a proposal: who proposed it, and that member's own counter.
 /// It lets the origin recognise the answer, and keeps a proposal from being applied twice: each start of a member
@@ -70,6 +70,15 @@ impl Command {
         }
     }
 
+    /// Returns whether the command can store a value, in any branch of a transaction.
+    pub fn may_put(&self) -> bool {
+        match self {
+            Command::Put(_) => true,
+            Command::Txn(op) => txn_puts(op),
+            _ => false,
+        }
+    }
+
     /// Returns the feature level that a member must support to apply this command.
     pub fn feature_level(&self) -> FeatureLevel {
         // No wildcard: each new command must state its level.
@@ -87,6 +96,14 @@ impl Command {
             Command::RaiseFeatureLevel(level) => (*level).max(FeatureLevel(1)),
         }
     }
+}
+
+fn txn_puts(op: &TxnOp) -> bool {
+    op.success.iter().chain(&op.failure).any(|step| match step {
+        Op::Put(_) => true,
+        Op::Txn(op) => txn_puts(op),
+        Op::Range(_) | Op::Delete(_) => false,
+    })
 }
 
 /// A command with its proposal's identity, as the log carries it.

@@ -211,7 +211,7 @@ fn a_checkpoint_cut_anywhere_is_refused_and_changes_nothing() {
     }
     let longer = [&bytes[..], b"x"].concat();
     let error = log.applier.restore(&mut longer.as_slice()).unwrap_err();
-    assert_eq!(error.to_string(), "checkpoint section end: something follows the end");
+    assert_eq!(error.to_string(), "checkpoint section end: trailing data");
     assert_eq!(written(&log.applier), before);
 }
 
@@ -235,8 +235,8 @@ fn a_refused_checkpoint_says_what_is_wrong() {
         "not a checkpoint: it begins with [73, 6f, 6d, 65, 74, 68, 69, 6e], \
          a checkpoint begins with [4b, 56, 4f, 52, 55, 4d, 43, 50]"
     );
-    assert_eq!(refusal(b"KVORUMCP\x02\0\0\0"), "checkpoint has version 2, this server reads version 1");
-    assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x04"), "checkpoint section position: section 4 is in its place");
+    assert_eq!(refusal(b"KVORUMCP\x09\0\0\0"), "checkpoint has version 9, this server reads versions 1 to 2");
+    assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x04"), "checkpoint section position: found section 4 instead");
     assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x01\xff"), "checkpoint ends within section position");
 }
 

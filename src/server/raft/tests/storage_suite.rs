@@ -1,0 +1,32 @@
+//! openraft's storage conformance suite, run on the real WAL, checkpoints and state machine.
+
+use openraft::StorageError;
+use openraft::testing::log::{StoreBuilder, Suite};
+
+use super::*;
+use crate::courier::Courier;
+use crate::log_store::LogStore;
+use crate::state_machine::StateMachine;
+use crate::types::{RaftTerm, TypeConfig};
+
+impl From<u64> for RaftTerm {
+    fn from(term: u64) -> Self {
+        Self(term)
+    }
+}
+
+struct Builder;
+
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
+        let member = TestMember::new(0).await;
+        let options = member.options(Arc::new(Disk::default()), 10_000, TIMING);
+        let (_, log, state_machine) = crate::start::open_storage(options, &Courier::default()).unwrap();
+        Ok((member.disk, log, state_machine))
+    }
+}
+
+#[tokio::test]
+async fn the_storage_passes_the_openraft_suite() {
+    Suite::test_all(Builder).await.unwrap();
+}

@@ -1,0 +1,71 @@
+//! The two timing flags, and the timeouts that are derived from them.
+//!
+//! T is the election timeout. Every timeout allows for round trips or fsyncs of up to 0.45 T.
+
+use std::time::Duration;
+
+/// The values of `--heartbeat-interval` and `--election-timeout`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timing {
+    pub heartbeat: Duration,
+    /// An election starts one to two of these after the last heartbeat.
+    pub election: Duration,
+}
+
+impl Timing {
+    /// Returns `count` election timeouts, counting each as at least a second. A short election timeout does not
+    /// make DNS, TCP retransmission or a busy machine faster.
+    fn scaled(&self, count: u32) -> Duration {
+        count * self.election.max(Duration::from_secs(1))
+    }
+
+    /// The limit for the TCP handshake and ours, which take two round trips.
+    pub(super) fn dial_timeout(&self) -> Duration {
+        self.scaled(2)
+    }
+
+    /// How long a dial waits for DNS before it tries the peer's last known address.
+    pub(super) fn dns_fallback_delay(&self) -> Duration {
+        self.election / 2
+    }
+
+    /// The limit for resolving a peer's name through all search domains.
+    pub(super) fn dns_timeout(&self) -> Duration {
+        self.scaled(15)
+    }
+
+    /// How long a connection may be silent before it is closed. Elections do not depend on this.
+    pub(super) fn link_timeout(&self) -> Duration {
+        self.scaled(3)
+    }
+
+    pub(super) fn ping_interval(&self) -> Duration {
+        self.election / 2
+    }
+
+    /// The limit for a peer to store an append or a snapshot chunk.
+    pub(super) fn store_timeout(&self) -> Duration {
+        self.scaled(30)
+    }
+
+    /// The limit for a peer to sync and restore a snapshot.
+    pub(super) fn install_timeout(&self) -> Duration {
+        self.scaled(600)
+    }
+
+    /// The limit for transferring leadership to one member, which takes four fsyncs in sequence.
+    pub(super) fn transfer_timeout(&self) -> Duration {
+        self.election * 5 / 2
+    }
+
+    /// The pause between the heartbeats of a leader without a quorum. It leaves a follower time for its
+    /// election timer and a second attempt.
+    pub(super) fn quorum_probe_interval(&self) -> Duration {
+        4 * self.election
+    }
+
+    /// How long a leader's WAL may make no progress before it transfers leadership.
+    pub(super) fn stall_timeout(&self) -> Duration {
+        self.scaled(5)
+    }
+}
