@@ -2,14 +2,14 @@
 
 /// Why a number was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NumberError {
+pub(crate) enum NumberError {
     Syntax,
     Range,
 }
 
 impl NumberError {
     /// As Go's flag package says it.
-    pub(super) fn as_flag_error(self) -> &'static str {
+    pub(crate) fn as_flag_error(self) -> &'static str {
         match self {
             NumberError::Syntax => "parse error",
             NumberError::Range => "value out of range",
@@ -17,7 +17,7 @@ impl NumberError {
     }
 
     /// As Go's `strconv` says it.
-    pub(super) fn as_strconv_error(self) -> &'static str {
+    pub(crate) fn as_strconv_error(self) -> &'static str {
         match self {
             NumberError::Syntax => "invalid syntax",
             NumberError::Range => "value out of range",
@@ -26,7 +26,7 @@ impl NumberError {
 }
 
 /// A number without sign, in base 10, or 16, 8 or 2 by its prefix.
-pub(super) fn uint(text: &str) -> Result<u64, NumberError> {
+pub(crate) fn uint(text: &str) -> Result<u64, NumberError> {
     let lower = text.to_ascii_lowercase();
     let (base, digits) = match lower.as_bytes() {
         [b'0', b'x', ..] => (16, &lower[2..]),
@@ -43,7 +43,7 @@ pub(super) fn uint(text: &str) -> Result<u64, NumberError> {
 }
 
 /// A number with an optional sign.
-pub(super) fn int(text: &str) -> Result<i64, NumberError> {
+pub(crate) fn int(text: &str) -> Result<i64, NumberError> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
@@ -54,7 +54,7 @@ pub(super) fn int(text: &str) -> Result<i64, NumberError> {
 }
 
 /// Go's spellings of true and false.
-pub(super) fn bool(text: &str) -> Option<bool> {
+pub(crate) fn bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
         "0" | "f" | "F" | "FALSE" | "false" | "False" => Some(false),
