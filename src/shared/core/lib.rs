@@ -5,6 +5,9 @@ pub mod feature;
 pub mod reason;
 pub mod clock;
 pub mod dial;
+mod number;
+#[doc(hidden)]
+pub mod yaml;
 pub mod flags;
 pub mod membership;
 pub mod recovery;

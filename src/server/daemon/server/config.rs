@@ -5,6 +5,8 @@
 //! [`FirstStart`], because after it those flags are ignored.
 //! Flags that are not served are refused by `flags`; https and unix URLs are refused here.
 
+mod notes;
+
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -16,7 +18,9 @@ use kvorum_client::{Identity, Timeouts, Tls, User};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{self, Asked, GoDuration, HostUrl, Note, Settings};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, why_not_served};
+use kvorum_core::yaml::{self, InvalidBytes};
 use kvorum_telemetry::logs;
+use notes::{Advice, log_advice, log_note};
 
 /// An election timeout above this is refused, in milliseconds.
 const ELECTION_MS_MAX: u64 = 50_000;
@@ -156,17 +160,6 @@ pub enum NotStarted {
     Shadowed { text: String, variable: String },
 }
 
-/// A setting that is allowed but deserves a word.
-#[derive(Clone, Debug)]
-enum Advice {
-    DefaultDataDir(PathBuf),
-    DefaultName(String),
-    LargeRequests(u64),
-    DefaultHost(String),
-    NoDefaultHost(String),
-    FromFile(String),
-}
-
 impl NotStarted {
     pub fn exit_code(&self) -> u8 {
         match self {
@@ -220,7 +213,7 @@ impl Config {
             Asked::Start(settings) => Config::from_settings(&settings),
             Asked::StartFromFile(path) => {
                 let unreadable = |error| NotStarted::Invalid(format!("open {path}: {error}"));
-                let text = std::fs::read_to_string(&path).map_err(unreadable)?;
+                let text = yaml::read_file(path.as_ref(), InvalidBytes::Refuse).map_err(unreadable)?;
                 let mut config = Config::from_settings(&flags::from_file(&text)?)?;
                 config.advice.insert(0, Advice::FromFile(path));
                 Ok(config)
@@ -289,7 +282,14 @@ fn build(settings: &Settings) -> Result<Config, String> {
     if settings.uint("max-request-bytes") > REQUEST_BYTES_RECOMMENDED {
         advice.push(Advice::LargeRequests(settings.uint("max-request-bytes")));
     }
+    if !matches!(settings.text("metrics").as_str(), "basic" | "extensive") {
+        advice.push(Advice::UnknownMetrics(settings.text("metrics")));
+    }
     check_features(settings)?;
+    let nonzero_or_default = |name| match settings.uint(name) {
+        0 => Settings::default().uint(name),
+        count => count,
+    };
     let keep = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
     Ok(Config {
         first_start: first_start(settings, &name, &advertise_peer)?,
@@ -306,8 +306,8 @@ fn build(settings: &Settings) -> Result<Config, String> {
         strict_reconfig_check: settings.bool("strict-reconfig-check"),
         max_learners: keep(settings.uint("max-learners")),
         max_feature_level: max_feature_level(settings)?,
-        snapshot_count: settings.uint("snapshot-count"),
-        snapshot_catchup_entries: settings.uint("snapshot-catchup-entries"),
+        snapshot_count: nonzero_or_default("snapshot-count"),
+        snapshot_catchup_entries: nonzero_or_default("snapshot-catchup-entries"),
         max_snapshots: Some(keep(settings.uint("max-snapshots"))).filter(|count| *count > 0),
         unsafe_no_fsync: settings.bool("unsafe-no-fsync"),
         max_txn_ops: keep(settings.uint("max-txn-ops")),
@@ -320,7 +320,10 @@ fn build(settings: &Settings) -> Result<Config, String> {
             .positive()
             .unwrap_or(Duration::from_secs(600)),
         keepalive: Keepalive {
-            interval: settings.duration("grpc-keepalive-interval").positive(),
+            interval: settings
+                .duration("grpc-keepalive-interval")
+                .positive()
+                .filter(|_| settings.duration("grpc-keepalive-timeout").positive().is_some()),
             timeout: settings
                 .duration("grpc-keepalive-timeout")
                 .positive()
@@ -396,15 +399,17 @@ fn log_options(settings: &Settings) -> Result<logs::Options, String> {
     if outputs.len() > 1 && outputs.iter().any(|output| output == "default") {
         return Err(r#"multi logoutput for "default" is not supported yet"#.to_owned());
     }
-    if outputs.iter().any(|output| output == "systemd/journal") {
-        return Err(
-            "--log-outputs=systemd/journal is refused: log to stderr, which the journal records".to_owned()
-        );
+    let mut outputs: Vec<_> = outputs.iter().map(|output| logs::Output::parse(output)).collect();
+    if outputs.is_empty() {
+        outputs.push(logs::Output::Stderr);
+    }
+    if settings.bool("enable-log-rotation") {
+        outputs = logs::with_rotation(outputs, &settings.text("log-rotation-config-json"))?;
     }
     Ok(logs::Options {
         level: logs::parse_level(&settings.text("log-level"))?,
         format: logs::Format::parse(&settings.text("log-format"))?,
-        outputs: outputs.iter().map(|output| logs::Output::parse(output)).collect(),
+        outputs,
     })
 }
 
@@ -711,71 +716,7 @@ fn check_features(settings: &Settings) -> Result<(), String> {
             "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint";
         return Err(text.to_owned());
     }
-    match settings.text("metrics").as_str() {
-        "basic" | "extensive" => Ok(()),
-        other => Err(format!("--metrics must be basic or extensive (set to {other:?})")),
-    }
-}
-
-fn log_note(note: &Note) {
-    match note {
-        Note::WithoutEffect { flag, value, would } => {
-            tracing::warn!(flag, value, would, "flag is accepted without effect");
-        }
-        Note::OlderSpelling { flag, instead } => {
-            tracing::warn!(flag, instead, "flag is deprecated; use the newer spelling");
-        }
-        Note::Ignored { flag } => {
-            tracing::warn!(flag_name = flag, "flag is no longer supported - ignoring");
-        }
-        Note::VariableUsed { variable, value } => {
-            tracing::info!(
-                variable_name = variable,
-                variable_value = value,
-                "recognized and used environment variable"
-            );
-        }
-        Note::VariableUnknown { variable } => {
-            tracing::warn!(environment_variable = variable, "unrecognized environment variable");
-        }
-        Note::VariableSpecial { variable, value } => {
-            tracing::warn!(key = variable, value, "cannot set special environment variable");
-        }
-        Note::KeyUnknown { key } => {
-            tracing::warn!(key, "unrecognized key in the configuration file");
-        }
-    }
-}
-
-fn log_advice(advice: &Advice) {
-    match advice {
-        Advice::DefaultDataDir(dir) => {
-            tracing::warn!(data_dir = %dir.display(), "'data-dir' was empty; using default");
-        }
-        Advice::DefaultName(name) => {
-            tracing::warn!(
-                name,
-                "it isn't recommended to use default name, please set a value for --name; members of one \
-                 cluster need different names"
-            );
-        }
-        Advice::LargeRequests(bytes) => {
-            tracing::warn!(
-                max_request_bytes = bytes,
-                recommended_request_bytes = REQUEST_BYTES_RECOMMENDED,
-                "exceeded recommended request limit"
-            );
-        }
-        Advice::DefaultHost(host) => tracing::info!(host, "detected default host for advertise"),
-        Advice::NoDefaultHost(error) => tracing::info!(error, "failed to detect default host"),
-        Advice::FromFile(path) => {
-            tracing::info!(
-                path,
-                "loaded server configuration, other configuration command line flags and environment variables \
-                 will be ignored if provided"
-            );
-        }
-    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,29 +1,59 @@
 //! The configuration file: the flags' names as keys, TLS in two maps, durations in nanoseconds.
 //! Everything else, command line and environment, is ignored when there is one.
+//!
+//! etcd converts the first YAML document to JSON and decodes it into a struct. Keys therefore match in
+//! any case, and null leaves the default. Flags that the struct lacks are treated as leftovers.
 
-use serde_yaml::{Mapping, Value as Yaml};
+use serde_json::Value as Json;
 
 use super::duration::GoDuration;
+use super::leftover::{Leftover, is_leftover};
 use super::read::Error;
 use super::settings::{Note, Settings};
 use super::value::{Kind, Value};
-use super::{Flag, find};
+use super::{Effect, Flag, find};
+use crate::yaml::{self, Map, Node, Scalar};
+
+/// etcd treats this value of `initial-cluster` as unset.
+const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
+
+/// The keys that etcd reads in `client-transport-security` and `peer-transport-security`.
+const SECURITY_KEYS: &[&str] = &[
+    "cert-file",
+    "key-file",
+    "client-cert-file",
+    "client-key-file",
+    "client-cert-auth",
+    "trusted-ca-file",
+    "auto-tls",
+    "allowed-cn",
+    "allowed-hostname",
+    "skip-client-san-verification",
+];
 
 /// Reads the text of a configuration file, YAML or JSON.
 pub fn from_file(text: &str) -> Result<Settings, Error> {
-    let document: Yaml =
-        serde_yaml::from_str(text).map_err(|error| Error::Invalid(format!("configuration file: {error}")))?;
-    let mut settings = Settings::new(true);
-    match document {
-        Yaml::Null => {}
-        Yaml::Mapping(map) => read_map(&map, Section::Top, &mut settings)?,
-        _ => {
-            return Err(Error::Invalid(
-                "configuration file: expected a map of flag names to values".to_owned(),
-            ));
-        }
+    let mut documents = yaml::documents(text);
+    let (mut settings, mut leftovers) = (Settings::new(true), Vec::new());
+    match documents.next().transpose().map_err(invalid)?.filter(|root| !root.is_null()) {
+        None => {}
+        Some(Node::Map(map)) => read_map(&map, Section::Top, &mut settings, &mut leftovers)?,
+        Some(_) => return Err(invalid("expected a map of flag names to values")),
+    }
+    if documents.any(|document| !document.is_ok_and(|root| root.is_null())) {
+        settings.note(Note::Skipped {
+            setting: "text after ---".to_owned(),
+            reason: "only the first YAML document is read".to_owned(),
+        });
+    }
+    for leftover in leftovers {
+        leftover.apply(&mut settings);
     }
     settings.settle()
+}
+
+fn invalid(problem: impl std::fmt::Display) -> Error {
+    Error::Invalid(format!("configuration file: {problem}"))
 }
 
 /// A map of the file, which decides what its keys mean.
@@ -75,15 +105,41 @@ impl Section {
                 format!("discovery-{key}")
             }
             (Section::Sockets, key) => format!("socket-{key}"),
+            // etcd also decodes these fields by their Go names.
+            (Section::Top, "listenpeerurls") => "listen-peer-urls".to_owned(),
+            (Section::Top, "listenclienturls") => "listen-client-urls".to_owned(),
+            (Section::Top, "listenclienthttpurls") => "listen-client-http-urls".to_owned(),
+            (Section::Top, "listenmetricsurls") => "listen-metrics-urls".to_owned(),
+            (Section::Top, "advertisepeerurls") => "initial-advertise-peer-urls".to_owned(),
+            (Section::Top, "advertiseclienturls") => "advertise-client-urls".to_owned(),
             (Section::Top | Section::ClientSecurity, key) => key.to_owned(),
         }
     }
 
-    /// Why an unknown key is refused where it may be something that keeps others out, which must not be passed over.
-    fn refuses_unknown(self) -> Option<&'static str> {
+    /// Whether `key` in this map is the place from which etcd 3.7 takes the value of `flag`.
+    fn is_primary(self, key: &str, flag: &Flag) -> bool {
+        match (self, key) {
+            _ if is_leftover(flag) => false,
+            (Section::ClientSecurity | Section::PeerSecurity, _) => SECURITY_KEYS.contains(&key),
+            (Section::Top, "discovery-srv" | "discovery-srv-name" | "auth-token") => true,
+            (Section::Top, "version" | "config-file" | "v2-deprecation") => false,
+            (Section::Top, _) => {
+                let is_tls = flag.effect == Effect::Refused(super::TLS_LATER);
+                let has_prefix =
+                    ["discovery-", "socket-", "raft-"].iter().any(|prefix| key.starts_with(prefix));
+                key == flag.name && !is_tls && !has_prefix
+            }
+            _ => true,
+        }
+    }
+
+    /// Returns the reason to refuse a security key that etcd reads but that has no flag.
+    fn refusal(self, key: &str) -> Option<&'static str> {
         match self {
-            Section::ClientSecurity | Section::PeerSecurity => Some(super::TLS_LATER),
-            Section::DiscoverySecurity => Some(
+            Section::ClientSecurity | Section::PeerSecurity if SECURITY_KEYS.contains(&key) => {
+                Some(super::TLS_LATER)
+            }
+            Section::DiscoverySecurity if key == "server-name" => Some(
                 "the supported discovery TLS keys are cacert, cert, key, insecure-transport and \
                  insecure-skip-tls-verify",
             ),
@@ -92,82 +148,106 @@ impl Section {
     }
 }
 
-fn read_map(map: &Mapping, section: Section, settings: &mut Settings) -> Result<(), Error> {
-    for (key, value) in map {
-        let key = key.as_str().map(str::to_owned).unwrap_or_else(|| format!("{key:?}"));
-        if value.is_null() {
-            continue;
-        }
+/// Visits keys in byte order, as etcd does, so `name` overrides `Name`.
+fn read_map(
+    map: &Map,
+    section: Section,
+    settings: &mut Settings,
+    leftovers: &mut Vec<Leftover>,
+) -> Result<(), Error> {
+    for (written, node) in map.iter().filter(|(_, node)| !node.is_null()) {
+        let key = written.to_lowercase();
         if let Some(inner) = section.inner(&key) {
-            match value {
-                Yaml::Mapping(map) => read_map(map, inner, settings)?,
-                _ => return Err(Error::Invalid(format!("invalid {key}: expected a map"))),
-            }
+            let Node::Map(map) = node else {
+                return Err(Error::Invalid(format!("invalid {key}: expected a map")));
+            };
+            read_map(map, inner, settings, leftovers)?;
             continue;
         }
-        let name = section.flag_name(&key);
-        match find(&name) {
-            Some(flag) => set(flag, value, settings)?,
-            None => match section.refuses_unknown().filter(|_| is_on(value)) {
-                Some(why) => return Err(Error::Invalid(format!("{key} is refused: {why}"))),
-                None => settings.note(Note::KeyUnknown { key }),
+        match find(&section.flag_name(&key)) {
+            Some(_) if node.text() == Some("") => {}
+            Some(_) if key == "initial-cluster" && node.text() == Some(DEFAULT_INITIAL_CLUSTER) => {}
+            Some(flag) if section.is_primary(&key, flag) => {
+                let value =
+                    convert(flag.kind, node).map_err(|problem| invalid_value(flag, node, &problem))?;
+                settings.set(flag.name, value);
+            }
+            Some(flag) => leftovers.push(Leftover {
+                source: written.to_string(),
+                flag,
+                value: convert(flag.kind, node),
+            }),
+            None => match section.refusal(&key).filter(|_| is_on(node)) {
+                Some(reason) => return Err(Error::Invalid(format!("{key} is refused: {reason}"))),
+                None => settings.note(Note::KeyUnknown { key: written.to_string() }),
             },
         }
     }
     Ok(())
 }
 
-/// Whether a value asks for something: not empty and not false.
-fn is_on(value: &Yaml) -> bool {
-    match value {
-        Yaml::Bool(on) => *on,
-        Yaml::String(text) => !text.is_empty(),
-        Yaml::Sequence(items) => !items.is_empty(),
-        _ => true,
+fn invalid_value(flag: &Flag, node: &Node, problem: &str) -> Error {
+    let name = flag.name;
+    match (flag.kind, node.text()) {
+        (Kind::Urls, _) => Error::Invalid(format!("unexpected error setting up {name}: {problem}")),
+        (_, Some(text)) => invalid(format!("{name}: {text:?}: {problem}")),
+        (_, None) => invalid(format!("{name}: {problem}")),
     }
 }
 
-fn set(flag: &'static Flag, value: &Yaml, settings: &mut Settings) -> Result<(), Error> {
-    let parsed = match (flag.kind, value) {
-        // An empty text is an unset one here, as it is in etcd.
-        (_, Yaml::String(text)) if text.is_empty() => return Ok(()),
-        (Kind::Bool, Yaml::Bool(on)) => Ok(Value::Bool(*on)),
-        (Kind::Bool, Yaml::String(word)) => {
-            yaml_1_1_bool(word).map(Value::Bool).ok_or("expected true or false")
-        }
-        (Kind::Duration, Yaml::Number(number)) => number
-            .as_i64()
-            .map(|nanos| Value::Duration(GoDuration { nanos }))
-            .ok_or("expected an integer number of nanoseconds"),
-        (Kind::Duration, _) => Err("expected an integer number of nanoseconds (600000000000 for 10m)"),
-        (Kind::Int | Kind::Uint | Kind::Uint32, Yaml::Number(number)) => {
-            return set_text(flag, &number.to_string(), settings);
-        }
-        (Kind::Int | Kind::Uint | Kind::Uint32, _) => Err("expected an integer"),
-        (_, Yaml::String(text)) => return set_text(flag, text, settings),
-        (Kind::Text, Yaml::Number(number)) => Ok(Value::Text(number.to_string())),
-        (Kind::List | Kind::Urls | Kind::Origins | Kind::Choices(_), Yaml::Sequence(items)) => {
-            let words: Option<Vec<&str>> = items.iter().map(Yaml::as_str).collect();
-            match words {
-                Some(words) => return set_text(flag, &words.join(","), settings),
-                None => Err("expected a list of strings"),
-            }
-        }
-        _ => Err("expected a string"),
-    };
-    let value =
-        parsed.map_err(|needed| Error::Invalid(format!("configuration file: {}: {needed}", flag.name)))?;
-    settings.set(flag.name, value);
-    Ok(())
+/// Whether a value is neither empty nor false.
+fn is_on(node: &Node) -> bool {
+    match node {
+        Node::Scalar(scalar) => !scalar.text.is_empty() && scalar.value != Json::Bool(false),
+        Node::List(items) => !items.is_empty(),
+        Node::Map(_) => true,
+    }
 }
 
-fn set_text(flag: &'static Flag, text: &str, settings: &mut Settings) -> Result<(), Error> {
-    let value = flag.kind.parse(text).map_err(|problem| match flag.kind {
-        Kind::Urls => Error::Invalid(format!("unexpected error setting up {}: {problem}", flag.name)),
-        _ => Error::Invalid(format!("configuration file: {}: {text:?}: {problem}", flag.name)),
-    })?;
-    settings.set(flag.name, value);
-    Ok(())
+fn convert(kind: Kind, node: &Node) -> Result<Value, String> {
+    match (kind, node) {
+        (_, Node::Scalar(scalar)) => convert_scalar(kind, scalar),
+        (Kind::List | Kind::Urls | Kind::Origins | Kind::Choices(_), Node::List(items)) => {
+            let word = |item: &Node| match item {
+                Node::Map(fields) if kind == Kind::Urls => go_url(fields),
+                _ => item.text().map(str::to_owned),
+            };
+            let words: Option<Vec<_>> = items.iter().filter(|item| !item.is_null()).map(word).collect();
+            kind.parse(&words.ok_or("expected a list of strings")?.join(","))
+        }
+        (_, Node::List(_)) => Err("expected a single value, not a list".to_owned()),
+        (_, Node::Map(_)) => Err("expected a single value, not a map".to_owned()),
+    }
+}
+
+fn convert_scalar(kind: Kind, scalar: &Scalar) -> Result<Value, String> {
+    let Scalar { text, value, .. } = scalar;
+    let converted = match kind {
+        Kind::Bool => yaml_1_1_bool(text).map(Value::Bool).ok_or("expected true or false"),
+        Kind::Duration => value
+            .as_i64()
+            .map(|nanos| Value::Duration(GoDuration { nanos }))
+            .ok_or("expected an integer number of nanoseconds (600000000000 for 10m)"),
+        Kind::Uint | Kind::Uint32 if value.as_i64().is_some_and(i64::is_negative) => {
+            Err("expected 0 or more")
+        }
+        Kind::Int | Kind::Uint | Kind::Uint32 => match value {
+            Json::Number(number) if !number.is_f64() => return kind.parse(&number.to_string()),
+            _ if kind.parse(text).is_ok() => Err("expected an integer, without quotes"),
+            _ => Err("expected an integer"),
+        },
+        _ => match scalar.value_in_yaml_1_2() {
+            Json::Number(number) => return kind.parse(&number.to_string().replace("e+", "e")),
+            _ => return kind.parse(text),
+        },
+    };
+    converted.map_err(str::to_owned)
+}
+
+/// Reads a serialized Go `url.URL`.
+fn go_url(fields: &Map) -> Option<String> {
+    let field = |name| fields.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name))?.1.text();
+    Some(format!("{}://{}", field("scheme")?, field("host")?))
 }
 
 /// etcd reads YAML 1.1, where these words are booleans.
@@ -178,3 +258,6 @@ fn yaml_1_1_bool(word: &str) -> Option<bool> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::number;
+use crate::number;
 
 /// One gate of etcd 3.7.
 #[derive(Clone, Copy, Debug)]

@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 
+use super::leftover::{Leftover, is_leftover};
 use super::settings::{Note, Settings};
 use super::value::Value;
 use super::{Flag, all, find};
+
+const FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
 /// What the command line and the environment ask for.
 #[derive(Clone, Debug)]
@@ -46,18 +49,24 @@ pub fn read(
     if given.remove("version").is_some_and(|value| value == Value::Bool(true)) {
         return Ok(Asked::Version);
     }
-    let is_ours = |name: &str| all().any(|flag| flag.variable() == name);
-    let environment: BTreeMap<_, _> = texts(environment, is_ours).map_err(Error::Invalid)?;
-    let file = given.remove("config-file").map(|value| value.to_string()).unwrap_or_default();
-    let variable = environment.get("ETCD_CONFIG_FILE").cloned().unwrap_or_default();
-    if let Some(path) = [file, variable].into_iter().find(|path| !path.is_empty()) {
+    if let Some(path) =
+        given.remove("config-file").map(|path| path.to_string()).filter(|path| !path.is_empty())
+    {
         return Ok(Asked::StartFromFile(path));
     }
-    let mut settings = Settings::new(false);
-    read_environment(&environment, &given, &mut settings)?;
-    for (name, value) in given {
-        settings.set(name, value);
+    let environment: Vec<_> = environment.into_iter().collect();
+    let has_file = environment.iter().any(|(name, path)| name == FILE_VARIABLE && !path.is_empty());
+    let is_used =
+        |name: &str| name == FILE_VARIABLE || !has_file && all().any(|flag| flag.variable() == name);
+    let environment: BTreeMap<_, _> = texts(environment, is_used).map_err(Error::Invalid)?;
+    if let Some(path) = environment.get(FILE_VARIABLE).filter(|_| has_file) {
+        return Ok(Asked::StartFromFile(path.clone()));
     }
+    let mut settings = Settings::new(false);
+    for (name, value) in &given {
+        settings.set(name, value.clone());
+    }
+    read_environment(&environment, &given, &mut settings)?;
     settings.settle().map(|settings| Asked::Start(Box::new(settings)))
 }
 
@@ -159,7 +168,9 @@ fn read_environment(
         let variable = "ETCD_VERSION".to_owned();
         settings.note(Note::VariableSpecial { variable, value: value.clone() });
     }
-    for flag in all().filter(|flag| !given.contains_key(flag.name)) {
+    let mut flags: Vec<_> = all().filter(|flag| !given.contains_key(flag.name)).collect();
+    flags.sort_by_key(|flag| is_leftover(flag));
+    for flag in flags {
         let variable = flag.variable();
         if used.contains(&variable) {
             continue;
@@ -167,10 +178,14 @@ fn read_environment(
         let Some(value) = environment.get(&variable).filter(|value| !value.is_empty()) else { continue };
         let parsed = flag.kind.parse(value);
         let bad = |problem| Error::Invalid(format!("invalid value {value:?} for {variable}: {problem}"));
-        settings.set(flag.name, parsed.map_err(bad)?);
+        used.insert(variable.clone());
+        if !is_leftover(flag) {
+            settings.set(flag.name, parsed.map_err(bad)?);
+        } else if !(Leftover { source: variable.clone(), flag, value: parsed }).apply(settings) {
+            continue;
+        }
         let shown = if flag.is_secret() { "..." } else { value };
-        settings.note(Note::VariableUsed { variable: variable.clone(), value: shown.to_owned() });
-        used.insert(variable);
+        settings.note(Note::VariableUsed { variable, value: shown.to_owned() });
     }
     let shadowing: BTreeSet<String> =
         given.keys().filter_map(|name| find(name)).map(Flag::variable).collect();

@@ -34,6 +34,8 @@ pub enum Note {
     VariableSpecial { variable: String, value: String },
     /// A key of the configuration file that belongs to no flag.
     KeyUnknown { key: String },
+    /// A key or variable that is not applied, and that has no effect in etcd 3.7 either.
+    Skipped { setting: String, reason: String },
 }
 
 impl Settings {

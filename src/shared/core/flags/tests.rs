@@ -74,6 +74,7 @@ fn only_what_is_a_flags_must_be_text() {
         assert_eq!(of(&[b"--name=caf\xc3\xa9"], not_ours), Ok(()));
     }
     assert_eq!(of(&[], b"ETCD_NAME"), Err("invalid value for ETCD_NAME: it is not UTF-8".into()));
+    assert_eq!(of(&[b"--config-file=a"], b"ETCD_NAME"), Ok(()));
     assert_eq!(of(&[b"--version"], b"ETCD_NAME"), Ok(()));
     for argv in [&[&b"--name=caf\xe9"[..]][..], &[b"--name", b"caf\xe9"]] {
         assert_eq!(of(argv, b"LC_NOTE"), Err("invalid value for flag --name: it is not UTF-8".into()));
@@ -412,10 +413,10 @@ fn the_discovery_service_has_a_part_of_the_file() {
 #[test]
 fn wrong_files() {
     for (text, problem) in [
-        ("heartbeat-interval: abc", "configuration file: heartbeat-interval: expected an integer"),
+        ("heartbeat-interval: abc", "configuration file: heartbeat-interval: \"abc\": expected an integer"),
         (
             "watch-progress-notify-interval: 10m",
-            "configuration file: watch-progress-notify-interval: \
+            "configuration file: watch-progress-notify-interval: \"10m\": \
              expected an integer number of nanoseconds (600000000000 for 10m)",
         ),
         (
@@ -431,9 +432,7 @@ fn wrong_files() {
     for text in [
         "client-transport-security: {cert-file: a}",
         "peer-transport-security: {allowed-cn: [a]}",
-        "peer-transport-security: {some-new-check: true}",
         "discovery-config: {client: {secure: {server-name: etcd.example.com}}}",
-        "enable-v2: true",
     ] {
         let error = from_file(text).expect_err(text).to_string();
         assert!(error.contains("is refused: "), "{text}: {error}");

@@ -1,11 +1,11 @@
 //! What a flag can hold, and how text becomes it. Errors are the texts of Go's flag package and of etcd.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::duration::GoDuration;
 use super::gates;
-use super::number::{self, NumberError};
 use super::url::HostUrl;
+use crate::number::{self, NumberError};
 
 /// The type of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,13 +101,8 @@ impl Kind {
 
 /// Comma-separated words, each once, in order; an empty text has none.
 fn words(text: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    for word in text.split(',').filter(|_| !text.is_empty()) {
-        if !words.iter().any(|known| known == word) {
-            words.push(word.to_owned());
-        }
-    }
-    words
+    let mut seen = BTreeSet::new();
+    text.split(',').filter(|word| !text.is_empty() && seen.insert(*word)).map(str::to_owned).collect()
 }
 
 /// What a flag holds.

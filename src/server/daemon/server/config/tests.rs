@@ -331,3 +331,21 @@ fn the_max_feature_level_defaults_to_the_latest_and_is_clamped() {
         assert!(error.contains(&format!("--kvorum-max-feature-level {bad:?}: use an integer")), "{error}");
     }
 }
+
+#[test]
+fn zero_and_unknown_values_mean_what_they_mean_in_etcd() {
+    let config =
+        config("--snapshot-count 0 --snapshot-catchup-entries 0 --grpc-keepalive-timeout 0 --metrics all");
+    assert_eq!((config.snapshot_count, config.snapshot_catchup_entries), (10_000, 5000));
+    assert_eq!(config.keepalive.interval, None);
+    assert!(!config.extensive_metrics);
+}
+
+#[test]
+fn log_outputs_default_to_stderr_and_can_rotate() {
+    for line in ["--log-outputs=", "--log-outputs=systemd/journal"] {
+        assert_eq!(config(line).logs.outputs, [logs::Output::Stderr], "{line}");
+    }
+    let outputs = config("--log-outputs=a.log --enable-log-rotation").logs.outputs;
+    assert!(matches!(outputs[..], [logs::Output::RotatingFile(..)]), "{outputs:?}");
+}

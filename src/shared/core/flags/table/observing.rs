@@ -22,20 +22,17 @@ pub(super) const MONITORING: &[Flag] = &[
 pub(super) const LOGGING: &[Flag] = &[
     Flag::text("logger", "zap").range("zap").help("Logger to emulate. Only zap is supported."),
     Flag::list("log-outputs", "default")
-        .range("default, stderr, stdout, or files")
-        .help("Log destinations; default means stderr."),
+        .range("default, stderr, stdout, systemd/journal, or files")
+        .help("Log destinations; default and systemd/journal mean stderr."),
     Flag::text("log-level", "info")
         .range("debug, info, warn, error, panic or fatal")
         .help("Minimum log level."),
     Flag::text("log-format", "json").releases(Releases::Since36).range("json or console").help("Log format."),
-    Flag::bool("enable-log-rotation", "false")
-        .accepted("rotate the log file; use the system's log rotation instead")
-        .help("Rotate a single log file."),
+    Flag::bool("enable-log-rotation", "false").help("Rotate a single log file."),
     Flag::text(
         "log-rotation-config-json",
         r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
     )
-    .accepted("configure log rotation; use the system's log rotation instead")
     .help("Log rotation settings, as JSON."),
 ];
 

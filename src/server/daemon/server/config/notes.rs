@@ -1,0 +1,84 @@
+//! Logs notes and warnings about the configuration at startup.
+
+use std::path::PathBuf;
+
+use kvorum_core::flags::Note;
+
+use super::REQUEST_BYTES_RECOMMENDED;
+
+/// A setting that is allowed but is logged.
+#[derive(Clone, Debug)]
+pub(super) enum Advice {
+    DefaultDataDir(PathBuf),
+    DefaultName(String),
+    LargeRequests(u64),
+    DefaultHost(String),
+    NoDefaultHost(String),
+    FromFile(String),
+    UnknownMetrics(String),
+}
+
+pub(super) fn log_note(note: &Note) {
+    match note {
+        Note::WithoutEffect { flag, value, would } => {
+            tracing::warn!(flag, value, would, "flag is accepted without effect");
+        }
+        Note::OlderSpelling { flag, instead } => {
+            tracing::warn!(flag, instead, "flag is deprecated; use the newer spelling");
+        }
+        Note::Ignored { flag } => {
+            tracing::warn!(flag_name = flag, "flag is no longer supported - ignoring");
+        }
+        Note::VariableUsed { variable, value } => {
+            tracing::info!(
+                variable_name = variable,
+                variable_value = value,
+                "recognized and used environment variable"
+            );
+        }
+        Note::VariableUnknown { variable } => {
+            tracing::warn!(environment_variable = variable, "unrecognized environment variable");
+        }
+        Note::VariableSpecial { variable, value } => {
+            tracing::warn!(key = variable, value, "cannot set special environment variable");
+        }
+        Note::Skipped { setting, reason } => tracing::warn!(setting, reason, "ignoring setting"),
+        Note::KeyUnknown { key } => {
+            tracing::warn!(key, "unrecognized key in the configuration file");
+        }
+    }
+}
+
+pub(super) fn log_advice(advice: &Advice) {
+    match advice {
+        Advice::DefaultDataDir(dir) => {
+            tracing::warn!(data_dir = %dir.display(), "'data-dir' was empty; using default");
+        }
+        Advice::DefaultName(name) => {
+            tracing::warn!(
+                name,
+                "it isn't recommended to use default name, please set a value for --name; members of one \
+                 cluster need different names"
+            );
+        }
+        Advice::LargeRequests(bytes) => {
+            tracing::warn!(
+                max_request_bytes = bytes,
+                recommended_request_bytes = REQUEST_BYTES_RECOMMENDED,
+                "exceeded recommended request limit"
+            );
+        }
+        Advice::DefaultHost(host) => tracing::info!(host, "detected default host for advertise"),
+        Advice::NoDefaultHost(error) => tracing::info!(error, "failed to detect default host"),
+        Advice::UnknownMetrics(metrics) => {
+            tracing::warn!(metrics, "--metrics is neither basic nor extensive; using basic")
+        }
+        Advice::FromFile(path) => {
+            tracing::info!(
+                path,
+                "loaded server configuration, other configuration command line flags and environment variables \
+                 will be ignored if provided"
+            );
+        }
+    }
+}
