@@ -6,13 +6,13 @@
 //! schema (`schema`), and the few rules that the schema holds as CEL by a twin of each in Rust
 //! (`rules`), word for word. A test holds the twins together.
 
+mod manifest;
 mod rules;
 mod schema;
 
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, Retention};
 #[doc(hidden)]
 pub use rules::quantity as bytes;
-use serde_json::Value;
 
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
@@ -74,16 +74,10 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
 /// # Errors
 /// Everything that is wrong with it.
 pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumCluster, Invalid> {
-    let value: Value = serde_yaml::from_str(text)
-        .map_err(|error| Invalid(vec![format!("the manifest is not valid YAML: {error}")]))?;
-    let wrong = schema::check_document(&value);
-    if !wrong.is_empty() {
-        return Err(Invalid(wrong));
-    }
-    let cluster: KvorumCluster = serde_json::from_value(value)
-        .map_err(|error| Invalid(vec![format!("the manifest is not a KvorumCluster: {error}")]))?;
+    let cluster = manifest::parse(text)?;
     let mut wrong = rules::name(cluster.metadata.name.as_deref().unwrap_or_default());
     wrong.extend(rules::spec(&cluster.spec));
+    wrong.extend(rules::admission(&cluster.spec, old));
     wrong.extend(old.map(|old| rules::change(&cluster.spec, old)).unwrap_or_default());
     if wrong.is_empty() { Ok(cluster) } else { Err(Invalid(wrong)) }
 }

@@ -6,6 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use kvorum_api::{GROUP, KvorumClusterSpec, VERSION, crds};
+use kvorum_core::yaml::Node;
 use serde_json::Value;
 
 /// Where a value stands and what it must be.
@@ -21,6 +22,45 @@ static ROOT: LazyLock<JSONSchemaProps> = LazyLock::new(|| {
     let schema = versions.filter_map(|version| version.schema?.open_api_v3_schema).next();
     schema.unwrap_or_default()
 });
+
+/// Converts a resource to the JSON that the API server validates: without status and null fields.
+pub(super) fn decode_document(object: &Node) -> Value {
+    let mut document = decode(object, Some(&ROOT));
+    if let Some(fields) = document.as_object_mut() {
+        fields.remove("status");
+    }
+    for pointer in ["/metadata/labels", "/metadata/annotations"] {
+        let entries = document.pointer_mut(pointer).and_then(Value::as_object_mut).into_iter().flatten();
+        for (_, value) in entries.filter(|(_, value)| value.is_null()) {
+            *value = "".into();
+        }
+    }
+    document
+}
+
+fn decode(node: &Node, schema: Option<&JSONSchemaProps>) -> Value {
+    match node {
+        Node::Scalar(scalar) if schema.is_some_and(|schema| of_type(schema, &scalar.value)) => {
+            scalar.value.clone()
+        }
+        Node::Scalar(scalar) => scalar.value_in_yaml_1_2(),
+        Node::List(items) => {
+            let schema = match schema.and_then(|schema| schema.items.as_ref()) {
+                Some(JSONSchemaPropsOrArray::Schema(schema)) => Some(&**schema),
+                _ => None,
+            };
+            items.iter().map(|item| decode(item, schema)).collect()
+        }
+        Node::Map(fields) => fields
+            .iter()
+            .filter_map(|(field, node)| {
+                let schema = schema.and_then(|schema| property(schema, field));
+                let pruned = node.is_null() && schema.is_some_and(|schema| schema.nullable != Some(true));
+                (!pruned).then(|| (field.to_string(), decode(node, schema)))
+            })
+            .collect(),
+    }
+}
 
 /// What in a whole document is not as the schema says.
 pub(super) fn check_document(document: &Value) -> Vec<String> {

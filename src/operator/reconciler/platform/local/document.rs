@@ -1,10 +1,10 @@
 //! The file that people edit. It is read again whenever its text has changed; what cannot be
 //! carried out is told and leaves the cluster as it is.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use kvorum_api::{KvorumCluster, KvorumClusterSpec};
+use kvorum_core::yaml::{self, InvalidBytes};
 
 use crate::validate::{Invalid, document};
 
@@ -27,7 +27,7 @@ impl Document {
 
     /// Whether the text differs from the one that was last read.
     pub(super) fn changed(&self) -> bool {
-        fs::read_to_string(&self.path).ok() != self.seen
+        yaml::read_file(&self.path, InvalidBytes::Replace).ok() != self.seen
     }
 
     /// Reads it, as a change of `old`.
@@ -41,7 +41,7 @@ impl Document {
     }
 
     fn parse(&mut self, old: Option<(&str, &KvorumClusterSpec)>) -> Result<KvorumCluster, Invalid> {
-        let read = fs::read_to_string(&self.path);
+        let read = yaml::read_file(&self.path, InvalidBytes::Replace);
         self.seen = read.as_ref().ok().cloned();
         let text = read.map_err(|error| Invalid(vec![format!("{}: {error}", self.path.display())]))?;
         let cluster = document(&text, old.map(|(_, spec)| spec))?;
