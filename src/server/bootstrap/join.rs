@@ -118,8 +118,14 @@ async fn find_own_id(
                         return Ok((other, me));
                     }
                 }
-                let me = match_members(local, initial, &running).await?;
-                return Ok((running, me));
+                match match_members(local, initial, &running).await {
+                    // A restarted container keeps its old flags. Exiting would hide the empty data directory
+                    // from the operator.
+                    Err(StartError::Refused(_, reason)) if local.is_managed => {
+                        log.report(local, ServerState::Starting, &reason, Vec::new());
+                    }
+                    me => return Ok((running, me?)),
+                }
             }
             Err(waiting) => {
                 let reason = "waiting for the cluster's member list";

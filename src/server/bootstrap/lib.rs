@@ -182,7 +182,7 @@ impl Founding {
     }
 
     async fn remove_expired_backup(&self) {
-        if !self.local.has_backup() {
+        if !self.local.original().has_copy() {
             return;
         }
         self.refuse_newer_data().await;

@@ -73,6 +73,8 @@ pub(super) struct LocalMember {
     is_held: bool,
     /// `--force-new-cluster`. A first start counts as having applied it.
     is_forced: bool,
+    /// `--kvorum-managed-membership`.
+    pub(super) is_managed: bool,
     document: Mutex<Option<Document>>,
     report: RwLock<MemberState>,
     running: RwLock<Option<Running>>,
@@ -100,6 +102,7 @@ impl LocalMember {
             on_disk: RwLock::default(),
             is_held: false,
             is_forced: false,
+            is_managed: false,
             document: Mutex::new(document),
             report: RwLock::new(MemberState::starting("the member is starting")),
             running: RwLock::default(),
@@ -113,6 +116,7 @@ impl LocalMember {
     pub(super) fn with_flags(self, first: &FirstStart) -> LocalMember {
         LocalMember {
             is_held: first.hold,
+            is_managed: first.managed,
             is_forced: first.recover == Recover::Forced,
             allowed_level: first.max_feature_level,
             ..self
@@ -337,12 +341,6 @@ impl LocalMember {
         Original { data: &self.data, wal: &self.wal, keeps_older }
     }
 
-    /// Returns whether a recovery has left a `before-*` backup in the data directory.
-    pub(super) fn has_backup(&self) -> bool {
-        let mut entries = std::fs::read_dir(&self.data).into_iter().flatten().flatten();
-        entries.any(|entry| entry.file_name().to_string_lossy().starts_with("before-"))
-    }
-
     /// Rewrites the WAL for a single-member cluster.
     pub(super) fn begin_anew(&self, anew: &raft::Anew) -> io::Result<()> {
         raft::begin_anew(&self.wal, &self.snap, anew)
@@ -431,7 +429,10 @@ impl LocalMember {
     async fn ask_state(&self, member: &Member) -> (MemberId, Result<MemberState, String>) {
         let mut said = Err("no peer URL".to_owned());
         for url in member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()) {
-            said = self.http.json(&url, OWN_STATE_PATH, None::<&()>, STATE_WITHIN).await;
+            // A client is waiting for this report, so the timeout covers DNS too.
+            let request = self.http.json(&url, OWN_STATE_PATH, None::<&()>, STATE_WITHIN);
+            let response = tokio::time::timeout(STATE_WITHIN, request).await;
+            said = response.unwrap_or_else(|_| Err(format!("timed out after {STATE_WITHIN:?}")));
             if said.is_ok() {
                 break;
             }

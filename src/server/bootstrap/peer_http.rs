@@ -19,6 +19,9 @@ use tokio::net::TcpStream;
 /// No answer of a peer is larger.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
+/// The timeout for resolving a peer's name. A resolver may spend over a second on each search domain.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Speaks HTTP to peers. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct PeerHttp {
@@ -41,7 +44,7 @@ impl PeerHttp {
         &self.names
     }
 
-    /// Asks; the error is a short text for people.
+    /// Sends one request. The timeout `within` starts after DNS resolution.
     pub(super) async fn ask(
         &self,
         url: &HostUrl,
@@ -57,13 +60,11 @@ impl PeerHttp {
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(body))
             .map_err(|error| error.to_string())?;
-        let exchange = async {
-            if let Some(reason) = why_not_served(url.scheme().as_str()) {
-                return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
-            }
-            send(self.connect(url).await?, request).await
-        };
-        in_time(within, exchange).await
+        if let Some(reason) = why_not_served(url.scheme().as_str()) {
+            return Err(reason.to_owned());
+        }
+        let addresses = self.resolve(url).await.map_err(|error| error.to_string())?;
+        in_time(within, async { send(dial::connect(&addresses).await?, request).await }).await
     }
 
     /// Asks for JSON, sending some where `body` is given.
@@ -93,9 +94,15 @@ impl PeerHttp {
 
     /// A connection to the URL's host and port; what is spoken on it is the caller's matter.
     pub(super) async fn connect(&self, url: &HostUrl) -> io::Result<TcpStream> {
-        let addresses = self.addresses(url).await?;
-        let places: Vec<_> = addresses.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect();
-        dial::connect(&places).await
+        dial::connect(&self.resolve(url).await?).await
+    }
+
+    async fn resolve(&self, url: &HostUrl) -> io::Result<Vec<SocketAddr>> {
+        let Ok(addresses) = tokio::time::timeout(RESOLVE_TIMEOUT, self.addresses(url)).await else {
+            let message = format!("DNS lookup of {} timed out after {RESOLVE_TIMEOUT:?}", url.host());
+            return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+        };
+        Ok(addresses?.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect())
     }
 
     /// The addresses of a URL's host now.
