@@ -231,7 +231,9 @@ impl Members {
 
     /// What a member says that is there and does not serve.
     async fn standing(&self, url: &str) -> Option<Answer> {
-        standing(self.client(url).ok()?.state().await.ok()?)
+        let state = self.client(url).ok()?.state().await.ok()?;
+        let starting = (state.state == ServerState::Starting).then(|| state.reason.clone());
+        standing(state).or(starting.map(|detail| Answer::Silent { detail }))
     }
 
     /// Performs a step that changes the membership: AddLearner, Promote, Remove or MoveLeader.
@@ -268,6 +270,8 @@ impl Members {
         }
     }
 
+    /// Queries a member over gRPC, and reads `/kvorum/state` over HTTP/1 if it is up but not running. Such a member
+    /// refuses HTTP/2, which the client reports as Unavailable. Kvorum 0.1 returns an error or an empty status.
     async fn answer_of(&self, url: &str) -> Answer {
         match self.ask_one(url).await {
             // Without a cluster there is nothing to tell of one.
@@ -311,6 +315,7 @@ impl Members {
             last: LogIndex(status.raft_index),
             applied: LogIndex(status.raft_applied_index),
             no_space: status.errors.iter().any(|error| error.ends_with(" alarm:NOSPACE")),
+            corrupt: status.errors.iter().any(|error| error.ends_with(" alarm:CORRUPT")),
             position,
             epoch: None,
             feature_level: None,
@@ -428,10 +433,11 @@ fn standing(told: MemberState) -> Option<Answer> {
     }
 }
 
-/// Of a member whose disk has never belonged to a cluster.
+/// Returns the progress of a member that has never run on its data directory. That includes stage `joining`, which
+/// precedes the first write to the WAL, so an emptied directory is recognized even if no peer responds.
 fn stand(told: &MemberState) -> Option<Stand> {
     match (told.state, told.position.stage.as_str()) {
-        (_, "member" | "joining") => None,
+        (_, "member") => None,
         (ServerState::Starting, "founding") => Some(Stand::Meeting),
         (ServerState::Starting, _) => Some(Stand::Searching),
         (ServerState::Hold, "founding") => Some(Stand::AwaitsLeave),
@@ -483,7 +489,12 @@ mod tests {
             matches!(&emptied, Some(Answer::Unborn(unborn)) if unborn.stand == Stand::Refused),
             "{emptied:?}"
         );
-        assert_eq!(answer(ServerState::Refused, "joining", CHECKSUM_OK), None);
+        for (state, stand) in
+            [(ServerState::Starting, Stand::Searching), (ServerState::Refused, Stand::Refused)]
+        {
+            let joining = answer(state, "joining", CHECKSUM_OK);
+            assert!(matches!(&joining, Some(Answer::Unborn(unborn)) if unborn.stand == stand), "{joining:?}");
+        }
         assert_eq!(answer(ServerState::Starting, "member", CHECKSUM_OK), None);
         // Whatever else it says: nothing was read of a disk that needs a later release.
         for (state, stage, checksum) in [

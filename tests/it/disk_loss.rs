@@ -1,0 +1,228 @@
+//! Each way to lose a disk, for a minority and for a majority of three real members under the local operator.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use kvorum::api::{ConditionReason, ConditionStatus, ConditionType, RecoveryVerdict};
+use rustix::process::Signal;
+
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::call::range;
+use crate::common::edit;
+use crate::common::load::put;
+use crate::common::wait::{holds, until};
+use crate::local::{Local, SETTLES_WITHIN, STEADY, kill, lives, ordinal, signal};
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The member that keeps its disk.
+const SURVIVOR: u32 = 2;
+
+/// The number of keys written before the backups, and again after them.
+const KEYS: usize = 10;
+
+#[derive(Clone, Copy)]
+enum Loss {
+    /// The volume is gone, with its metadata.
+    Deleted,
+    /// The volume remains without data, like a local disk after a reset.
+    Emptied,
+    /// A bit is flipped in the WAL.
+    Corrupted,
+    /// `identity.json` is unreadable, so the server exits before it can report anything.
+    Unreadable,
+    /// An earlier copy replaces the data.
+    RolledBack,
+}
+
+/// The detection window leaves emptied members time to reach the survivor before it is inspected.
+fn spec(treat_as_lost: &str) -> String {
+    format!("{{{STEADY}, recovery: {{detectionWindowSeconds: 8, treatAsLost: [{treat_as_lost}]}}}}")
+}
+
+fn data(local: &Local, member: u32) -> PathBuf {
+    local.member(member).join("data")
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
+}
+
+async fn write_keys(local: &Local, prefix: &str) {
+    let client = local.client(&[SURVIVOR]);
+    for number in 1..=KEYS {
+        put(&client, &format!("key/{prefix}-{number}"), "value").await;
+    }
+    let last = format!("key/{prefix}-{KEYS}");
+    until("the keys to be in every WAL", SETTLES_WITHIN, async || {
+        holds((0..3).all(|member| edit::is_in_log(&data(local, member), &last)), &last)
+    })
+    .await;
+}
+
+/// Starts a cluster, writes to it, and inflicts `loss` on `members` at the same moment.
+async fn lose(bench: &Bench, loss: Loss, members: &[u32], leader: u32) -> Local {
+    inflict(bench, Local::born(bench, &spec("")).await, loss, members, leader).await
+}
+
+async fn inflict(bench: &Bench, local: Local, loss: Loss, members: &[u32], leader: u32) -> Local {
+    local.hand_over_to(leader).await;
+    let processes = local.processes();
+    let pid = |member: u32| processes[&format!("db-{member}")];
+    let backup = |member: u32| bench.folder().join(format!("backup-{member}"));
+    write_keys(&local, "early").await;
+    for &member in members {
+        signal(pid(member), Signal::STOP);
+        copy(&data(&local, member), &backup(member));
+        signal(pid(member), Signal::CONT);
+    }
+    write_keys(&local, "late").await;
+
+    let operator = local.operator.as_ref().expect("the operator runs");
+    operator.signal(Signal::STOP);
+    members.iter().for_each(|&member| signal(pid(member), Signal::STOP));
+    members.iter().for_each(|&member| kill(pid(member)));
+    for &member in members {
+        until("the member to exit", SETTLES_WITHIN, async || holds(!lives(pid(member)), member)).await;
+        let data = data(&local, member);
+        match loss {
+            Loss::Deleted => fs::remove_dir_all(local.member(member)).expect("the volume is deleted"),
+            Loss::Emptied => fs::remove_dir_all(&data).expect("the data is deleted"),
+            Loss::Corrupted => edit::damage_log(&data, "key/early-3"),
+            Loss::Unreadable => {
+                fs::write(data.join("member/identity.json"), "\0").expect("the file is written")
+            }
+            Loss::RolledBack => {
+                fs::remove_dir_all(&data).expect("the data is deleted");
+                copy(&backup(member), &data);
+            }
+        }
+    }
+    operator.signal(Signal::CONT);
+    local
+}
+
+/// Checks that the cluster becomes ready with `voters`, and that each accepts writes and has every key.
+async fn assert_repaired(mut local: Local, voters: &[&str]) {
+    local.voters_become_within(2 * SETTLES_WITHIN, voters).await;
+    for voter in voters {
+        let client = local.client(&[ordinal(voter)]);
+        put(&client, "repaired", voter).await;
+        assert_eq!(range(&client, &crate::prefix_request("key/")).await.kvs.len(), 2 * KEYS, "{voter}");
+    }
+    local.voters_become(voters).await;
+    local.stop().await;
+}
+
+async fn confirm_recovery(local: Local, spec: &str) {
+    local
+        .condition_becomes(
+            ConditionType::Recovery,
+            ConditionStatus::True,
+            ConditionReason::AwaitingConfirmation,
+        )
+        .await;
+    let plan = local.status().expect("a status").recovery.and_then(|recovery| recovery.plan).expect("a plan");
+    assert_eq!((ordinal(&plan.source), plan.verdict), (SURVIVOR, RecoveryVerdict::LossPossible));
+    local.waits_for(&format!("kvorum.dev/confirm-recovery={}", plan.id)).await;
+    local.write_asking(spec, "confirm-recovery", &plan.id);
+    assert_repaired(local, &["db-2", "db-3", "db-4"]).await;
+}
+
+fn assert_minority_is_replaced(loss: Loss) {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        assert_repaired(lose(bench, loss, &[0], SURVIVOR).await, &["db-1", "db-2", "db-3"]).await;
+    });
+}
+
+fn assert_majority_is_recovered(loss: Loss) {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        confirm_recovery(lose(bench, loss, &[0, 1], 0).await, &spec("")).await;
+    });
+}
+
+fn assert_rollback_catches_up(members: &[u32], leader: u32) {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        assert_repaired(lose(bench, Loss::RolledBack, members, leader).await, &["db-0", "db-1", "db-2"])
+            .await;
+    });
+}
+
+#[test]
+fn a_deleted_minority_is_replaced() {
+    assert_minority_is_replaced(Loss::Deleted);
+}
+
+#[test]
+fn an_emptied_minority_is_replaced() {
+    assert_minority_is_replaced(Loss::Emptied);
+}
+
+#[test]
+fn a_corrupted_minority_is_replaced() {
+    assert_minority_is_replaced(Loss::Corrupted);
+}
+
+#[test]
+fn a_rolled_back_follower_catches_up() {
+    assert_rollback_catches_up(&[0], SURVIVOR);
+}
+
+#[test]
+fn a_rolled_back_leader_catches_up() {
+    assert_rollback_catches_up(&[0], 0);
+}
+
+#[test]
+fn a_deleted_majority_is_recovered() {
+    assert_majority_is_recovered(Loss::Deleted);
+}
+
+#[test]
+fn an_emptied_majority_is_recovered() {
+    assert_majority_is_recovered(Loss::Emptied);
+}
+
+#[test]
+fn a_corrupted_majority_is_recovered() {
+    assert_majority_is_recovered(Loss::Corrupted);
+}
+
+#[test]
+fn a_rolled_back_majority_catches_up_from_the_surviving_leader() {
+    assert_rollback_catches_up(&[0, 1], SURVIVOR);
+}
+
+/// The rolled-back members form a quorum that never saw the late keys, so the survivor's data has diverged.
+#[test]
+fn a_rolled_back_majority_that_elects_a_leader_replaces_the_survivor() {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        // The survivor either exits on the conflicting log or fails the hash comparison.
+        let spec = format!(
+            "{{{STEADY}, replacement: {{unhealthyAfterSeconds: 15}}, corruptionCheck: {{intervalSeconds: 2}}}}"
+        );
+        let mut local = inflict(bench, Local::born(bench, &spec).await, Loss::RolledBack, &[0, 1], 0).await;
+        let survivor = local.processes()["db-2"];
+        signal(survivor, Signal::STOP);
+        put(&local.client(&[0, 1]), "key/diverged", "value").await;
+        signal(survivor, Signal::CONT);
+        local.voters_become_within(2 * SETTLES_WITHIN, &["db-0", "db-1", "db-3"]).await;
+        assert_eq!(range(&local.client(&[3]), &crate::prefix_request("key/")).await.kvs.len(), KEYS + 1);
+        local.keeps_disks(&[SURVIVOR]).await;
+        local.stop().await;
+    });
+}
+
+#[test]
+fn a_majority_that_cannot_report_its_loss_is_recovered_as_the_status_advises() {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        let local = lose(bench, Loss::Unreadable, &[0, 1], 0).await;
+        local.waits_for("identity.json").await;
+        local.waits_for("spec.recovery.treatAsLost").await;
+        let spec = spec("db-0, db-1");
+        local.write(&spec);
+        confirm_recovery(local, &spec).await;
+    });
+}
