@@ -256,10 +256,7 @@ fn wrong_documents_are_told_and_leave_the_cluster_alone() {
                 "{replicas: 3, timing: {electionTimeoutMs: 400}, storage: {className: fast}}",
                 "spec.timing.electionTimeoutMs is 400: must be at least five times",
             ),
-            (
-                "{replicas: 3, storage: {className: slow}}",
-                "spec.storage.className is slow: the field is immutable; revert it to fast",
-            ),
+            ("{replicas: 3, bootstrap: {srv: {own: {}}}}", "the field is immutable; revert it to static"),
             ("[3", "the manifest is not valid YAML"),
         ];
         for (spec, said) in story {

@@ -26,6 +26,12 @@ pub struct Observed {
     pub spec: KvorumClusterSpec,
     /// The resource is being deleted.
     pub deleting: bool,
+    /// The deletion leaves Pods and PVCs in place, as with `kubectl delete --cascade=orphan`.
+    pub orphaning: bool,
+    /// Whether the client Service has a ready endpoint. `None` if the platform has no Services.
+    pub client_endpoint_ready: Option<bool>,
+    /// The error of each member whose last start failed. The reconciler fills this in.
+    pub start_failures: BTreeMap<MemberName, String>,
     /// The status that was last published; the default if there is none.
     pub status: KvorumClusterStatus,
     /// When this was gathered.
@@ -176,6 +182,10 @@ pub struct Process {
     pub led_away_since: Option<jiff::Timestamp>,
     /// The node it runs on.
     pub node: Option<String>,
+    /// When the Pod was created, if known. Container restarts do not change it.
+    pub created: Option<jiff::Timestamp>,
+    /// The volume has grown since the Pod was created, and a new Pod would get a larger backend quota.
+    pub quota_outdated: bool,
 }
 
 /// How far a process is.
@@ -238,6 +248,21 @@ pub struct Disk {
     pub smaller: Option<Growth>,
     /// What it is on, by a name that a copy of it does not have; `None` where that is not known.
     pub volume: Option<String>,
+    /// The PVC's request and binding. `None` if the platform has no PVCs.
+    pub claim: Option<Claim>,
+}
+
+/// The request and binding of a PVC.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The PVC's `spec.storageClassName`.
+    pub class: Option<String>,
+    /// `spec.storage.className` when the PVC was created, before admission. `None` if it was unset or is unknown.
+    pub requested_class: Option<String>,
+    /// The PVC's `spec.resources.requests.storage`.
+    pub requested_bytes: u64,
+    /// Whether the PVC is or was bound to a volume. If not, it contains no data.
+    pub ever_bound: bool,
 }
 
 /// How a disk comes to be as large as the spec says.
@@ -274,7 +299,7 @@ pub enum DiskState {
 impl Disk {
     /// A disk that can be used anywhere and is as large as it should be.
     pub fn usable(mark: Option<DiskMark>) -> Self {
-        Self { state: DiskState::Usable, mark, node: None, smaller: None, volume: None }
+        Self { state: DiskState::Usable, mark, node: None, smaller: None, volume: None, claim: None }
     }
 
     /// It is being deleted.
@@ -477,6 +502,8 @@ pub struct Told {
     pub applied: LogIndex,
     /// The alarm NOSPACE is raised: by it no member of the cluster takes writes.
     pub no_space: bool,
+    /// The CORRUPT alarm is active, so the cluster rejects writes.
+    pub corrupt: bool,
     /// Where its disk stands; asked for only while it has no leader.
     pub position: Option<Box<Position>>,
     /// The life of the cluster that it serves in; `None` where it does not say.
@@ -543,6 +570,9 @@ impl Observed {
             addressing: Addressing::Loopback { base_port: 20_000 },
             spec: Default::default(),
             deleting: Default::default(),
+            orphaning: Default::default(),
+            client_endpoint_ready: Default::default(),
+            start_failures: Default::default(),
             status: Default::default(),
             now: Default::default(),
             processes: Default::default(),

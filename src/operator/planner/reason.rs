@@ -102,6 +102,14 @@ pub enum Reason {
     HoldOver { member: MemberName },
     /// A person has given up that cluster for an empty one.
     BeginEmpty { cluster: ClusterId },
+    /// A PVC that never bound is outdated or no longer needed.
+    UnboundClaim { member: MemberName },
+    /// The member migrates to a PVC of the storage class in the spec.
+    StorageClassChanged { member: MemberName, class: String },
+    /// A learner's Pod holds ResourceQuota that a voter needs.
+    VoterNeedsQuota { learner: MemberName, voter: MemberName },
+    /// The CORRUPT alarm is active.
+    CorruptAlarm,
 }
 
 /// Why a change of settings is not carried on.
@@ -119,6 +127,8 @@ pub enum Halt {
     Ahead { runs: Release, others: Release },
     /// The disk of the member needs this release, and it runs an older one.
     TooOld { needs: String },
+    /// The dry run of the member's new Pod failed, so the member was not stopped.
+    Rejected { detail: String },
 }
 
 /// How far the way back is.
@@ -302,6 +312,14 @@ impl fmt::Display for Reason {
             Self::HoldOver { member } => {
                 write!(f, "{member} is in inspect-only mode and can help restore quorum")
             }
+            Self::UnboundClaim { member } => write!(f, "PVC {member} never bound and is out of date"),
+            Self::StorageClassChanged { member, class } => {
+                write!(f, "migrating {member} to storage class {class:?}")
+            }
+            Self::VoterNeedsQuota { learner, voter } => {
+                write!(f, "voter {voter} needs the ResourceQuota that learner {learner} uses")
+            }
+            Self::CorruptAlarm => f.write_str("the CORRUPT alarm is active and the cluster rejects writes"),
             Self::BeginEmpty { cluster } => {
                 write!(f, "cluster {cluster} lost all volumes; starting an empty cluster as confirmed")
             }
@@ -423,6 +441,7 @@ impl Halt {
     pub fn way_out(&self) -> Option<String> {
         match self {
             Self::NotBack { .. } => None,
+            Self::Rejected { .. } => Some("fix the cause of the rejection, or revert the change".to_owned()),
             Self::Older { cluster, .. } => Some(format!("set spec.image to Kvorum {cluster} or later")),
             Self::Ahead { others, .. } => {
                 let next = others.minor + 1;
@@ -443,7 +462,7 @@ impl Halt {
     /// Returns the reason that the conditions report.
     pub fn condition(&self) -> ConditionReason {
         match self {
-            Self::NotBack { .. } => ConditionReason::Halted,
+            Self::NotBack { .. } | Self::Rejected { .. } => ConditionReason::Halted,
             Self::Older { .. } | Self::TooOld { .. } => ConditionReason::DowngradeRefused,
             Self::Ahead { .. } => ConditionReason::VersionSkew,
         }
@@ -460,6 +479,11 @@ impl Halt {
                      {fields}; fix or revert the change to continue"
                 )
             }
+            Self::Rejected { detail } => write!(
+                f,
+                "rolling update halted: {member} keeps running because the dry run of its new Pod failed: \
+                 {detail}"
+            ),
             Self::Older { runs, cluster } => write!(
                 f,
                 "rollback halted: {member} runs Kvorum {runs}, but the cluster's feature level requires \

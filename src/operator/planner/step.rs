@@ -215,6 +215,12 @@ impl Step {
         matches!(self, Self::AddLearner { .. } | Self::Promote { .. } | Self::Remove { .. })
     }
 
+    /// Returns whether both steps do the same thing to the same objects, even if their settings differ.
+    #[doc(hidden)]
+    pub fn is_same_action(&self, other: &Step) -> bool {
+        self.to_string() == other.to_string()
+    }
+
     /// The members whose processes it makes.
     pub fn starts(&self) -> Vec<&MemberName> {
         match self {

@@ -1,5 +1,7 @@
-//! One pass: observe -> validate -> plan -> perform one step -> report. Holds nothing that a
-//! decision depends on.
+//! One pass: observe -> validate -> plan -> perform one step -> report. Keeps no state that
+//! safety depends on.
+
+mod failures;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +10,10 @@ use kvorum_core::clock::{Clock, SystemClock};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::failures::Failures;
 use super::members::{Members, is_refusal};
 use super::observed::Observed;
-use super::plan::{plan, record_guard, surroundings};
+use super::plan::{halt_on_rejection, launch_to_check, plan_after_failures, record_guard, surroundings};
 use super::platform::{Platform, PlatformError, Report};
 use super::report::{self, Outcome};
 use super::step::{Plan, Step};
@@ -31,8 +34,7 @@ pub struct Reconciler<P> {
     pub platform: P,
     tenure: Tenure,
     members: Members,
-    /// The step that failed last and how, to be told until another takes its place.
-    failed: Mutex<Option<(Step, String)>>,
+    failures: Mutex<Failures>,
     /// The servers refused the last change of the membership for certain. Forgotten, it counts as open.
     refused: Mutex<bool>,
     clock: Arc<dyn Clock>,
@@ -79,7 +81,7 @@ impl<P: Platform> Reconciler<P> {
             platform,
             tenure,
             members: Members::default(),
-            failed: Mutex::default(),
+            failures: Mutex::default(),
             refused: Mutex::default(),
             clock,
             unseen: Mutex::default(),
@@ -117,8 +119,8 @@ impl<P: Platform> Reconciler<P> {
             Ok(decided) => decided,
             Err(invalid) => return self.refuse(observed, &found, &invalid).await,
         };
-        let told_before = self.failed.lock().clone().filter(|(step, _)| *step == plan.step);
-        let failed = told_before.as_ref().map(|(_, text)| text.as_str());
+        let last_error = self.failures.lock().error_of(&plan.step);
+        let failed = last_error.as_deref();
         let refused = *self.refused.lock();
         let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed, refused };
         let report = report::report(&observed, outcome);
@@ -128,7 +130,11 @@ impl<P: Platform> Reconciler<P> {
         let open = !refused && is_changing(&observed);
         *self.refused.lock() =
             !open && plan.step.changes_membership() && failure.as_ref().is_some_and(is_refusal);
-        *self.failed.lock() = failure.as_ref().map(|failure| (plan.step.clone(), chain(failure)));
+        self.failures.lock().record(
+            &plan.step,
+            failure.as_ref().map(|failure| chain(failure)),
+            self.clock.now(),
+        );
         let check_again_after = if failure.is_some() { AFTER_FAILURE } else { plan.check_again_after };
         Ok(Pass { observed, plan: Some(plan), report, upkeep, failure, check_again_after })
     }
@@ -145,12 +151,21 @@ impl<P: Platform> Reconciler<P> {
         observed.answers = self.members.ask(&observed).await;
         self.members.survey(&mut observed).await;
         observed.registry.token = self.members.token(&observed).await;
-        let decided = validate(&observed).map(|validated| {
+        observed.start_failures = self.failures.lock().starts();
+        let mut decided = validate(&observed).map(|validated| {
             let wanted = surroundings(&validated, &observed);
             let drifted = self.platform.drifted(&found, &validated, &wanted);
-            let plan = plan(&validated, &observed, &drifted);
+            let plan = plan_after_failures(&validated, &observed, &drifted, &self.failures.lock().steps());
             (validated, plan)
         });
+        if let Ok((validated, plan)) = &mut decided
+            && let Some(launch) = launch_to_check(validated, &observed, plan)
+        {
+            let checked = self.platform.dry_run(&launch, validated, &found).await;
+            if let Some(rejection) = checked.unwrap_or_else(|error| Some(chain(&error))) {
+                *plan = halt_on_rejection(&launch.member, rejection);
+            }
+        }
         self.tenure.require("act on the observed state")?;
         Ok(Look { observed, found, decided })
     }

@@ -101,6 +101,8 @@ fn on_trial(validated: &Validated, observed: &Observed) -> Option<(MemberName, H
     members().filter(|(_, process)| new(process) && is_untried(observed, process)).find_map(
         |(name, process)| {
             let since = unhealthy_since(observed, name)?;
+            // An outage that predates the Pod says nothing about its settings.
+            let since = process.created.map_or(since, |created| since.max(created));
             let overdue = observed.now.duration_since(since) >= startup_timeout(validated, process);
             overdue.then(|| (name.clone(), Halt::NotBack { since, fields: fields.clone() }))
         },

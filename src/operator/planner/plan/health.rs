@@ -5,12 +5,16 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::roster::{Roster, Seat};
 use crate::feature::incompatible_members;
 use crate::names::MemberName;
 use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
+use crate::reason::WaitingOn;
+
+/// The usual time for a Pod to be scheduled and for its PVC to bind.
+const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 
 /// Members tell for how long they have measured each other, up to ten minutes; so much they surely remember, ...
 const REMEMBERED: Duration = Duration::from_secs(300);
@@ -49,7 +53,12 @@ pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
     if seat.disk.is_none() && seat.listed.started() {
         return Health::DiskLost { detail: "its volume is missing".to_owned() };
     }
-    if seat.disk.is_some_and(Disk::is_leaving) && seat.process.is_none_or(|process| process.state.is_over()) {
+    // The unbound PVC of a new member is recreated.
+    let has_data =
+        |disk: &&Disk| seat.listed.started() || disk.claim.as_ref().is_none_or(|claim| claim.ever_bound);
+    if seat.disk.filter(has_data).is_some_and(Disk::is_leaving)
+        && seat.process.is_none_or(|process| process.state.is_over())
+    {
         return Health::DiskLost { detail: "its volume is being deleted".to_owned() };
     }
     match roster.observed.answers.get(&seat.name) {
@@ -184,6 +193,19 @@ pub(super) fn is_untried(observed: &Observed, process: &Process) -> bool {
     let serves = |name: &MemberName| observed.told_by(name).is_some_and(|told| told.healthy);
     let mut same = observed.processes.iter().filter(|(_, other)| other.settings == process.settings);
     !same.any(|(name, other)| !other.holds && serves(name))
+}
+
+/// Returns whether the Pod was created moments ago.
+pub(super) fn is_new(observed: &Observed, process: &Process) -> bool {
+    process.created.is_some_and(|created| observed.now.duration_since(created) < SCHEDULED_WITHIN)
+}
+
+/// Returns the platform's explanation if the member's Pod has been pending for longer than usual.
+pub(super) fn slow_start(observed: &Observed, member: &MemberName) -> Option<WaitingOn> {
+    let process = observed.processes.get(member)?;
+    let ProcessState::Starting { detail } = &process.state else { return None };
+    (observed.now.duration_since(process.created?) >= SCHEDULED_WITHIN)
+        .then(|| WaitingOn::Process { member: member.clone(), detail: detail.clone() })
 }
 
 /// Returns when the member became unhealthy, according to the last status.

@@ -4,13 +4,17 @@
 //! sub-planner returns a waiting plan, which blocks all later ones. Steps that change the membership or stop a
 //! running member are checked by `safety`.
 //!
+//! A start or a cleanup that has just failed yields to the steps behind it, so that it cannot block a repair.
+//!
 //! The planner keeps no state between reconciles. For example, it finds a member that was added but never
 //! started by its peer URL in the member list.
 
 mod action;
 mod adoption;
 mod bootstrap;
+mod claims;
 mod drift;
+mod dry_run;
 mod halt;
 mod health;
 mod hibernate;
@@ -27,6 +31,8 @@ mod scale;
 
 pub(super) use bootstrap::founding;
 pub use drift::surroundings;
+#[doc(hidden)]
+pub use dry_run::{halt_on_rejection, launch_to_check};
 pub(super) use health::unreachable_since;
 pub(super) use quarantine::{Kept, kept};
 #[doc(hidden)]
@@ -44,37 +50,93 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 /// The step to take now. `drifted` names what the platform found to differ from
 /// [`surroundings`].
 pub fn plan(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan {
-    let first = deletion(validated, observed)
-        .or_else(|| paused(validated))
-        .or_else(|| bootstrap::plan(validated, observed, drifted))
-        .or_else(|| bootstrap::discovery_over(observed))
-        .or_else(|| drift::plan(validated, observed, drifted))
-        .or_else(|| hibernate::plan(validated, observed))
-        .or_else(|| halt::restart_too_old(validated, observed));
-    if let Some(plan) = first {
+    plan_after_failures(validated, observed, drifted, &[])
+}
+
+/// Like [`plan`], but puts other work before the steps that have recently `failed`.
+#[doc(hidden)]
+pub fn plan_after_failures(
+    validated: &Validated,
+    observed: &Observed,
+    drifted: &[String],
+    failed: &[Step],
+) -> Plan {
+    if let Some(plan) = deletion(validated, observed).or_else(|| paused(validated)) {
+        return plan;
+    }
+    if let Some(plan) = bootstrap::plan(validated, observed, drifted) {
+        let is_forming = plan.operation == Some(OperationKind::Form);
+        let cleanup = claims::discard_abandoned(observed).filter(|_| is_forming);
+        return clean_up_first(cleanup, failed, || plan);
+    }
+    clean_up_first(bootstrap::discovery_over(observed), failed, || {
+        let members = || plan_members(validated, observed, failed);
+        match drift::plan(validated, observed, drifted) {
+            // Only restarts may overtake a sync. Other steps rely on the labels and annotations that it writes.
+            Some(sync) if sync.is_upkeep() && has_failed(&sync, failed) => {
+                Some(members()).filter(|plan| is_restart(plan) && !has_failed(plan, failed)).unwrap_or(sync)
+            }
+            sync => sync.unwrap_or_else(members),
+        }
+    })
+}
+
+fn plan_members(validated: &Validated, observed: &Observed, failed: &[Step]) -> Plan {
+    if let Some(plan) =
+        hibernate::plan(validated, observed).or_else(|| halt::restart_too_old(validated, observed))
+    {
         return plan;
     }
     let Some(roster) = Roster::of(observed) else {
         let plan = hibernate::woken(observed, recover::plan(validated, observed));
-        return halt::explain(validated, observed, plan);
+        return recover::explain(validated, observed, halt::explain(validated, observed, plan));
     };
-    let plan = restart::processes(validated, &roster)
-        .or_else(|| restart::quorum(&roster))
-        .or_else(|| restart::leftovers(validated, &roster))
-        .or_else(|| replace::plan(validated, &roster))
-        .or_else(|| halt::check_versions(validated, &roster))
-        .or_else(|| scale::plan(validated, &roster))
-        .or_else(|| replace::later(validated, &roster))
-        .or_else(|| rollout::plan(validated, &roster))
-        .or_else(|| quarantine::plan(validated, &roster))
-        .or_else(|| rollout::later(validated, &roster))
-        .unwrap_or_else(|| restart::check_health(validated, &roster));
-    halt::explain(validated, observed, plan)
+    let restarts = restart::processes(validated, &roster);
+    let plan = restarts.due.or_else(|| restart::quorum(&roster)).unwrap_or_else(|| {
+        clean_up_first(restart::leftovers(validated, &roster), failed, || plan_changes(validated, &roster))
+    });
+    let is_stuck = plan.step == Step::Nothing || has_failed(&plan, failed);
+    halt::explain(validated, observed, restarts.retry.filter(|_| is_stuck).unwrap_or(plan))
+}
+
+fn plan_changes(validated: &Validated, roster: &Roster<'_>) -> Plan {
+    replace::plan(validated, roster)
+        .or_else(|| halt::check_versions(validated, roster))
+        .or_else(|| scale::plan(validated, roster))
+        .or_else(|| replace::later(validated, roster))
+        .or_else(|| rollout::plan(validated, roster))
+        .or_else(|| quarantine::plan(validated, roster))
+        .or_else(|| rollout::later(validated, roster))
+        .unwrap_or_else(|| restart::check_health(validated, roster))
+}
+
+/// Returns `cleanup`, unless it has just failed and there is other work.
+fn clean_up_first(cleanup: Option<Plan>, failed: &[Step], other: impl FnOnce() -> Plan) -> Plan {
+    match cleanup {
+        Some(cleanup) if has_failed(&cleanup, failed) => {
+            Some(other()).filter(|plan| plan.reason != Reason::AsSpecified).unwrap_or(cleanup)
+        }
+        cleanup => cleanup.unwrap_or_else(other),
+    }
+}
+
+fn has_failed(plan: &Plan, failed: &[Step]) -> bool {
+    failed.iter().any(|step| step.is_same_action(&plan.step))
+}
+
+fn is_restart(plan: &Plan) -> bool {
+    matches!(
+        plan.reason,
+        Reason::MemberWithoutProcess { .. } | Reason::ProcessEnded { .. } | Reason::ProcessOutdated { .. }
+    )
 }
 
 fn deletion(validated: &Validated, observed: &Observed) -> Option<Plan> {
     if !observed.deleting {
         return None;
+    }
+    if observed.orphaning {
+        return Some(wait(Reason::Deleting, None, Some(OperationKind::Delete), None));
     }
     let policy = validated.retention.on_delete;
     let ours = |owner: &str| owner == observed.cluster.uid;

@@ -8,7 +8,7 @@ use kvorum_api::{OnDrain, OperationKind};
 
 use super::action::{act, wait};
 use super::roster::{Roster, Seat};
-use super::{health, safety};
+use super::{claims, health, safety};
 use crate::names::MemberName;
 use crate::observed::Process;
 use crate::reason::{Reason, WaitingOn};
@@ -23,7 +23,8 @@ pub(super) fn target_size(validated: &Validated, roster: &Roster<'_>) -> usize {
     validated.replicas + usize::from(migrating_member(validated, roster).is_some())
 }
 
-/// Returns the voter that the user asked to replace, or else a healthy voter whose node is being drained.
+/// Returns the voter that the user asked to replace, or else a healthy voter whose node is being drained, or else
+/// a voter in another storage class.
 pub(super) fn migrating_member<'r, 'o>(
     validated: &Validated,
     roster: &'r Roster<'o>,
@@ -32,7 +33,23 @@ pub(super) fn migrating_member<'r, 'o>(
     let migrates = validated.spec.replacement.on_drain == OnDrain::Migrate;
     let driven = |seat: &&Seat<'o>| migrates && seat.healthy() && health::driven_from(roster, seat).is_some();
     let driven = || roster.voting_seats().find(driven);
-    asked.filter(|seat| !seat.listed.learner).or_else(driven)
+    asked
+        .filter(|seat| !seat.listed.learner)
+        .or_else(driven)
+        .or_else(|| next_in_other_class(validated, roster))
+}
+
+/// Returns the next voter to migrate to the storage class in the spec. The leader goes last.
+pub(super) fn next_in_other_class<'r, 'o>(
+    validated: &Validated,
+    roster: &'r Roster<'o>,
+) -> Option<&'r Seat<'o>> {
+    let outdated = roster.voting_seats().filter(|seat| {
+        seat.disk
+            .and_then(|disk| disk.claim.as_ref())
+            .is_some_and(|claim| claims::has_other_class(validated, claim))
+    });
+    outdated.min_by_key(|seat| (seat.healthy(), roster.is_leader(seat.listed.id)))
 }
 
 /// Plans the next safe step towards removing the first of `victims`.

@@ -9,7 +9,7 @@ use kvorum_api::{OperationKind, RetentionPolicy};
 use super::action::{act, idle, wait};
 use super::health::{self, Health};
 use super::roster::{Roster, Seat, outdated};
-use super::{drift, replace, safety};
+use super::{claims, drift, removal, replace, safety};
 use crate::names::{MemberName, REPLACE};
 use crate::observed::{Answer, Disk, DiskMark, Observed, Process, ProcessState};
 use crate::reason::{Reason, WaitingOn};
@@ -20,6 +20,45 @@ use crate::validate::Validated;
 /// may be the one that was to lead.
 const COMES_UP_WITHIN: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 
+/// Part of the API server's message when a ResourceQuota rejects an object. There is no reason code for it.
+const QUOTA_EXCEEDED: &str = "exceeded quota";
+
+/// The next steps for members that are not running.
+pub(super) struct Restarts {
+    /// A step that goes before all other work.
+    pub(super) due: Option<Plan>,
+    /// A start that has just failed, to be repeated if no other step is possible.
+    pub(super) retry: Option<Plan>,
+}
+
+/// Puts voters before the learner, and untried steps before failed starts. If a ResourceQuota keeps a voter from
+/// starting, the learner gives up its Pod.
+fn prioritize(
+    observed: &Observed,
+    plans: impl Iterator<Item = Plan>,
+    learner: Option<&MemberName>,
+) -> Restarts {
+    let error = |plan: &Plan| observed.start_failures.get(*plan.step.starts().first()?);
+    let (for_learner, mut plans): (Vec<_>, Vec<_>) = plans.partition(|plan| plan.member.as_ref() == learner);
+    let starved = plans.iter().find(|plan| error(plan).is_some_and(|error| error.contains(QUOTA_EXCEEDED)));
+    match starved.and_then(|plan| plan.member.clone()).zip(learner) {
+        Some((voter, learner)) => plans.extend(free_quota(observed, learner, voter)),
+        None => {
+            // A retry could take the quota of a voter that is being restarted.
+            let is_restarting = observed.processes.values().any(|process| process.state.is_stopping());
+            plans.extend(for_learner.into_iter().filter(|plan| !is_restarting || error(plan).is_none()));
+        }
+    }
+    let (failed, due): (Vec<_>, Vec<_>) = plans.into_iter().partition(|plan| error(plan).is_some());
+    Restarts { due: due.into_iter().next(), retry: failed.into_iter().next() }
+}
+
+fn free_quota(observed: &Observed, learner: &MemberName, voter: MemberName) -> Option<Plan> {
+    observed.processes.get(learner).filter(|process| !process.state.is_stopping())?;
+    let reason = Reason::VoterNeedsQuota { learner: learner.clone(), voter };
+    Some(act(Step::Stop { member: learner.clone() }, reason, OperationKind::Restore, Some(learner)))
+}
+
 /// No member vouches for a list: a majority is away, or all of it has yet to start. Every
 /// process that a disk of the cluster calls for is made again; that alone ends nearly every such
 /// incident.
@@ -27,13 +66,19 @@ pub(super) fn without_list(validated: &Validated, observed: &Observed) -> Plan {
     let disks = observed.disks.iter().filter_map(|(name, disk)| Some((name, disk, disk.mark.as_ref()?)));
     let members: Vec<_> =
         disks.filter(|(_, disk, mark)| is_there(observed, disk) && observed.is_in_use(mark)).collect();
-    for (name, _, mark) in &members {
+    let plans = members.iter().filter_map(|(name, _, mark)| {
         let process = observed.processes.get(*name);
         let launch = || resume(validated, observed, name, mark);
         let hangs = || hangs(validated, observed, name, mark.voters.len());
-        if let Some(plan) = recreate(validated, name, process, launch).or_else(hangs) {
-            return plan;
-        }
+        recreate(validated, name, process, launch).or_else(hangs)
+    });
+    // The annotations can predate a promotion, so a member that reports itself as a voter is one.
+    let learner = members.iter().find(|(name, _, mark)| {
+        !mark.voters.contains(&name.ordinal()) && observed.told_by(name).is_none_or(|told| told.learner)
+    });
+    let Restarts { due, retry } = prioritize(observed, plans, learner.map(|(name, ..)| *name));
+    if let Some(plan) = due.or(retry) {
+        return plan;
     }
     let voters = members.first().map_or(0, |(_, _, mark)| mark.voters.len());
     let waiting_on = without_list_waits(observed, &members);
@@ -82,6 +127,9 @@ fn without_list_waits(observed: &Observed, members: &[(&MemberName, &Disk, &Disk
     if let Some((name, detail)) = failing {
         return WaitingOn::Process { member: (*name).clone(), detail: detail.to_owned() };
     }
+    if let Some(waiting_on) = members.iter().find_map(|(name, ..)| health::slow_start(observed, name)) {
+        return waiting_on;
+    }
     let silent = members.iter().map(|(name, _, _)| *name).filter(|name| observed.told_by(name).is_none());
     let silent: Vec<_> = silent.cloned().collect();
     match silent.is_empty() {
@@ -90,9 +138,20 @@ fn without_list_waits(observed: &Observed, members: &[(&MemberName, &Disk, &Disk
     }
 }
 
-/// Members of the list whose process has to be made, or made again.
-pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
-    roster.seats.iter().find_map(|seat| {
+/// Plans the creation of missing Pods for listed members.
+pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Restarts {
+    let shrinks = roster.foreign.is_empty() && roster.seats.len() > removal::target_size(validated, roster);
+    let plans = roster.seats.iter().filter_map(|seat| {
+        // `scale` removes this learner next.
+        if seat.listed.learner && shrinks {
+            return None;
+        }
+        if !seat.listed.started()
+            && let Some(plan) =
+                claims::discard_outdated(validated, roster.observed, &seat.name, OperationKind::Restore)
+        {
+            return Some(plan).filter(|plan| plan.step != Step::Nothing);
+        }
         // A disk that is gone from under a member that has once started stays gone.
         if seat.disk.is_none() && seat.listed.started() {
             return None;
@@ -109,7 +168,8 @@ pub(super) fn processes(validated: &Validated, roster: &Roster<'_>) -> Option<Pl
             return Some(act(stop, reason, OperationKind::Restore, Some(&seat.name)));
         }
         recreate(validated, &seat.name, seat.process, || join(validated, roster, seat))
-    })
+    });
+    prioritize(roster.observed, plans, roster.learners().next().map(|seat| &seat.name))
 }
 
 fn recreate(
@@ -137,7 +197,7 @@ fn recreate(
 
 /// How a listed member is started, for the first time or again. The list is handed to it as it is
 /// now; a disk that holds data makes the server ignore it.
-fn join(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Launch {
+pub(super) fn join(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Launch {
     // DNS records may have given other URLs to the first members than the platform does.
     let ours = roster
         .seats
@@ -225,7 +285,13 @@ pub(super) fn leftovers(validated: &Validated, roster: &Roster<'_>) -> Option<Pl
         if unused && let Some(mark) = disk.mark.as_ref().filter(ours) {
             let reason = Reason::DiskWithoutMember { member: name.clone() };
             let kept = mark.quarantined.is_some() || observed.is_of_earlier_life(mark);
-            let policy = if kept { RetentionPolicy::Retain } else { validated.retention.on_scale_in };
+            let policy = match kept {
+                _ if claims::is_unbound(disk) && !mark.voters.contains(&name.ordinal()) => {
+                    RetentionPolicy::Delete
+                }
+                true => RetentionPolicy::Retain,
+                false => validated.retention.on_scale_in,
+            };
             let step = Step::ReleaseDisk { member: name.clone(), policy };
             return Some(act(step, reason, OperationKind::ScaleIn, Some(name)));
         }
@@ -268,7 +334,10 @@ pub(super) fn check_health(validated: &Validated, roster: &Roster<'_>) -> Plan {
         let reason = Reason::ProcessWithoutMember { member: first.clone() };
         return wait(reason, Some(WaitingOn::Stopping { members: stopping.clone() }), None, None);
     }
-    idle(Reason::AsSpecified)
+    match safety::corrupt_alarm(roster) {
+        Some(waiting_on) => Plan { waiting_on: Some(waiting_on), ..idle(Reason::CorruptAlarm) },
+        None => idle(Reason::AsSpecified),
+    }
 }
 
 /// A member that is on its way is the end of something; one that runs for a while and says that

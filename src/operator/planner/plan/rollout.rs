@@ -21,7 +21,9 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let reason =
         Reason::SettingsDiffer { member: next.name.clone(), fields: next.outdated(&validated.settings) };
     let operation = Some(OperationKind::Roll);
-    if let Some(waiting_on) = last_one_back(validated, roster) {
+    // No Pod becomes ready while the CORRUPT alarm is active.
+    let alarm = safety::corrupt_alarm(roster).filter(|_| next.healthy());
+    if let Some(waiting_on) = alarm.or_else(|| last_one_back(validated, roster)) {
         return Some(wait(reason, Some(waiting_on), operation, Some(&next.name)));
     }
     if let Some(waiting_on) = safety::against_stopping(roster, next) {

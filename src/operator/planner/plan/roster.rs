@@ -172,7 +172,10 @@ impl<'a> Seat<'a> {
 
     /// The fields in which its process differs from what is wanted; none without a process.
     pub(crate) fn outdated(&self, wanted: &Settings) -> Vec<String> {
-        self.process.map(|process| outdated(process, wanted)).unwrap_or_default()
+        let Some(process) = self.process else { return Vec::new() };
+        let mut fields = outdated(process, wanted);
+        fields.extend(process.quota_outdated.then(|| "spec.storage.size".to_owned()));
+        fields
     }
 
     /// Its process runs, whatever the member says.

@@ -108,6 +108,17 @@ fn undecided(roster: &Roster<'_>) -> Option<WaitingOn> {
     })
 }
 
+/// Returns the manual action for an active CORRUPT alarm. Disputed data has its own, which comes first.
+pub(super) fn corrupt_alarm(roster: &Roster<'_>) -> Option<WaitingOn> {
+    let is_active = roster.seats.iter().filter_map(|seat| seat.told).any(|told| told.healthy && told.corrupt);
+    (is_active && !roster.observed.data_are_disputed()).then(|| WaitingOn::Person {
+        what: format!(
+            "replace any corrupt member with {REPLACE}=MEMBER, then clear the CORRUPT alarm with etcdctl \
+             alarm disarm"
+        ),
+    })
+}
+
 fn spare_missing(roster: &Roster<'_>) -> Option<WaitingOn> {
     let voters = roster.voters();
     let needed = if voters <= 2 { voters } else { quorum(voters) + 1 };

@@ -9,9 +9,11 @@ use std::collections::BTreeSet;
 use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
-use super::removal::{migrating_member, remove_first, serves_clients, target_size, transfer_leadership};
+use super::removal::{
+    migrating_member, next_in_other_class, remove_first, serves_clients, target_size, transfer_leadership,
+};
 use super::roster::{Roster, Seat};
-use super::{health, replace, safety};
+use super::{health, replace, rollout, safety};
 use crate::names::MemberName;
 use crate::observed::ProcessState;
 use crate::reason::{Reason, WaitingOn};
@@ -33,9 +35,13 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
         return Some(transfer_leadership(roster, leader, leaves, OperationKind::Replace));
     }
     if let Some(learner) = roster.learners().next() {
-        return Some(promote(validated, roster, learner));
+        // A learner whose Pod cannot be created does not block a rolling update, which may free the quota for it.
+        let is_rejected =
+            learner.process.is_none() && roster.observed.start_failures.contains_key(&learner.name);
+        let update = is_rejected.then(|| rollout::plan(validated, roster)).flatten();
+        return update.or_else(|| Some(promote(validated, roster, learner)));
     }
-    let moving = migrating_member(validated, roster).map(|seat| why_moving(roster, seat));
+    let moving = migrating_member(validated, roster).map(|seat| why_moving(validated, roster, seat));
     if have < want {
         let reason = match moving {
             Some(reason) if have >= validated.replicas => reason,
@@ -53,12 +59,13 @@ fn mistaken_leader<'r, 'o>(roster: &'r Roster<'o>) -> Option<&'r Seat<'o>> {
     roster.seat(&asked).filter(|seat| roster.is_leader(seat.listed.id))
 }
 
-fn why_moving(roster: &Roster<'_>, seat: &Seat<'_>) -> Reason {
+fn why_moving(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Reason {
     let member = seat.name.clone();
-    match health::driven_from(roster, seat) {
-        Some(node) if roster.observed.asked_to_move().as_ref() != Some(&member) => {
-            Reason::NodeDrained { member, node: node.to_owned() }
-        }
+    let is_asked = roster.observed.asked_to_move().as_ref() == Some(&member);
+    let changes_class = next_in_other_class(validated, roster).is_some_and(|next| next.name == member);
+    match (validated.spec.storage.class_name.clone(), health::driven_from(roster, seat)) {
+        (Some(class), _) if changes_class && !is_asked => Reason::StorageClassChanged { member, class },
+        (_, Some(node)) if !is_asked => Reason::NodeDrained { member, node: node.to_owned() },
         _ => Reason::AskedToMove { member },
     }
 }
@@ -115,7 +122,8 @@ fn not_yet(roster: &Roster<'_>, learner: &Seat<'_>) -> Option<WaitingOn> {
             Some(WaitingOn::Process { member, detail: detail.clone() })
         }
         Some(ProcessState::Stopping) => Some(WaitingOn::Stopping { members: vec![member] }),
-        None | Some(ProcessState::Starting { .. }) => Some(WaitingOn::Starting { members: vec![member] }),
+        None | Some(ProcessState::Starting { .. }) => health::slow_start(roster.observed, &member)
+            .or(Some(WaitingOn::Starting { members: vec![member] })),
         Some(ProcessState::Running) if learner.told.is_none() => {
             Some(WaitingOn::Starting { members: vec![member] })
         }

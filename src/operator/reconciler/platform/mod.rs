@@ -10,7 +10,7 @@ use jiff::Timestamp;
 pub use kvorum_planner::report::{Event, Report};
 
 use super::observed::Observed;
-use super::step::{Step, Surroundings};
+use super::step::{Launch, Step, Surroundings};
 use super::validate::Validated;
 use kvorum_api::KvorumClusterStatus;
 
@@ -44,6 +44,20 @@ pub trait Platform: Send + Sync {
         observed: &Observed,
         found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
+
+    /// Checks whether the platform would accept `launch` once the member's current process has stopped, and
+    /// returns the rejection message if not. Changes nothing. The default accepts every launch.
+    ///
+    /// # Errors
+    /// Fails if the check could not be made. The member is not stopped in that case either.
+    fn dry_run(
+        &self,
+        _launch: &Launch,
+        _validated: &Validated,
+        _found: &Self::Found,
+    ) -> impl Future<Output = Result<Option<String>, PlatformError>> + Send {
+        std::future::ready(Ok(None))
+    }
 
     /// Makes status and event known. Writes nothing when the status is the one that was observed.
     ///

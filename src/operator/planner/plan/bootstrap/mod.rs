@@ -5,6 +5,7 @@
 
 mod attempt;
 mod discovery;
+mod edits;
 mod grant;
 mod refused;
 mod stranded;
@@ -16,7 +17,7 @@ pub(crate) use attempt::founding;
 use self::attempt::{Attempt, lost_after_grant};
 use super::action::{act, wait};
 use super::adoption::{adoptable, foreign_disks};
-use super::{drift, safety};
+use super::{drift, health, safety};
 use crate::names::MemberName;
 use crate::observed::{DiskMark, Observed, Process, ProcessState, Stand};
 use crate::reason::{Reason, WaitingOn};
@@ -59,6 +60,8 @@ fn form(validated: &Validated, observed: &Observed, drifted: &[String]) -> Plan 
     founding_hindered(validated, observed, &attempt)
         .or_else(|| without_disks(observed, &attempt))
         .or_else(|| stranded::plan(observed, &attempt))
+        .or_else(|| edits::shrink(validated, observed, &attempt).filter(|_| !begun_lately(observed)))
+        .or_else(|| edits::recreate_claims(validated, observed, &attempt))
         .or_else(|| obsolete(validated, observed, &attempt))
         .or_else(|| discovery::plan(validated, observed, &attempt))
         .or_else(|| start(validated, observed, &attempt))
@@ -188,7 +191,8 @@ fn waits_for(observed: &Observed, names: &[MemberName]) -> WaitingOn {
         }
         _ => None,
     });
-    failing.unwrap_or_else(|| {
+    let pending = || names.iter().find_map(|name| health::slow_start(observed, name));
+    failing.or_else(pending).unwrap_or_else(|| {
         let has_leave =
             |name| observed.disks.get(name).and_then(|disk| disk.mark.as_ref()?.leave.as_ref()).is_some();
         let silent: Vec<_> = names.iter().filter(|name| observed.unborn(name).is_none()).cloned().collect();

@@ -14,6 +14,9 @@ use crate::names::MemberName;
 use crate::observed::{Answer, DiskFault, DiskMark, Observed, ProcessState};
 use crate::validate::Validated;
 
+/// How long after the detection window the operator waits for members that do not respond.
+pub(super) const ANSWERS_WITHIN: SignedDuration = SignedDuration::from_secs(30);
+
 /// How a member stands.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Fate<'a> {

@@ -19,13 +19,15 @@
 
 mod judge;
 mod record;
+mod stalled;
 
 use jiff::{SignedDuration, Timestamp};
 
 pub use self::record::record_guard;
 pub(crate) use self::record::{record, record_change, take_back};
+pub(super) use self::stalled::explain;
 
-use self::judge::{Fate, Judged, Members, Window};
+use self::judge::{ANSWERS_WITHIN, Fate, Judged, Members, Window};
 use super::action::{act, wait};
 use super::restart;
 use super::safety::quorum;
@@ -39,10 +41,6 @@ use kvorum_core::recovery::{self, Token, Verdict};
 
 /// The span over which `spec.recovery.maxAutomaticPerHour` counts.
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
-
-/// A member that runs and says nothing is waited for so long, so that a plan is made on all disks
-/// that can be had.
-const ANSWERS_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
 /// No member vouches for a list.
 pub(super) fn plan(validated: &Validated, observed: &Observed) -> Plan {
@@ -169,7 +167,7 @@ fn hold(validated: &Validated, observed: &Observed, members: &Members<'_>, from:
     let late = from.saturating_add(ANSWERS_WITHIN).unwrap_or(Timestamp::MAX);
     let is_early =
         observed.now < late || !members.survivors().iter().any(|left| left.position.can_be_source());
-    let mut coming = Vec::new();
+    let (mut coming, mut retry) = (Vec::new(), None);
     for member in &members.all {
         let Some(name) = member.name.as_ref() else { continue };
         let has_told = match member.fate {
@@ -190,7 +188,11 @@ fn hold(validated: &Validated, observed: &Observed, members: &Members<'_>, from:
             Some(process) if process.state.is_stopping() => coming.push(name.clone()),
             None | Some(Process { state: ProcessState::Ended { .. }, .. }) => {
                 let launch = Launch { hold: true, ..restart::resume(validated, observed, name, mark) };
-                return Some(act(Step::Start(launch), reason(), OperationKind::Recover, Some(name)));
+                let start = act(Step::Start(launch), reason(), OperationKind::Recover, Some(name));
+                if !observed.start_failures.contains_key(name) {
+                    return Some(start);
+                }
+                retry.get_or_insert(start);
             }
             Some(process) if is_in_the_way(process) => {
                 let stop = Step::Stop { member: name.clone() };
@@ -201,7 +203,7 @@ fn hold(validated: &Validated, observed: &Observed, members: &Members<'_>, from:
         }
     }
     let waiting_on = WaitingOn::Starting { members: coming.clone() };
-    (!coming.is_empty()).then(|| waits(members, RecoveryStage::Holding, waiting_on, None))
+    retry.or_else(|| (!coming.is_empty()).then(|| waits(members, RecoveryStage::Holding, waiting_on, None)))
 }
 
 /// There is a plan: may it be carried out, and by whose leave?

@@ -281,7 +281,7 @@ fn assert_refused(world: &World) {
     assert_eq!(degraded.reason, ConditionReason::DowngradeRefused);
     assert!(
         degraded.message.contains("requires Kvorum 0.2 or later, but its image is older")
-            && degraded.message.ends_with("set spec.image to Kvorum 0.2 or later"),
+            && degraded.message.contains("manual action: set spec.image to Kvorum 0.2 or later"),
         "{}",
         degraded.message
     );

@@ -4,6 +4,7 @@ mod begun;
 mod births;
 mod by_hand;
 mod damaged;
+mod edits;
 mod explore;
 mod failures;
 mod feature_level;

@@ -48,6 +48,8 @@ struct Entry {
     holds: bool,
     /// Times in a row that it ended without having come up.
     failures: u32,
+    /// The first start with these settings. Like a Pod's creation time, it survives crashes.
+    created: Option<jiff::Timestamp>,
 }
 
 enum State {
@@ -77,7 +79,8 @@ impl Processes {
             let mut found = pids.into_iter().filter_map(|pid| left_behind(pid, folder, &name).transpose());
             let Some((pid, process)) = found.next().transpose()? else { continue };
             let state = State::Running { pid, since: Instant::now() };
-            let entry = Entry { state, settings: note.settings, holds: note.holds, failures: 0 };
+            let entry =
+                Entry { state, settings: note.settings, holds: note.holds, failures: 0, created: None };
             self.entries.lock().insert(name.clone(), entry);
             let processes = self.clone();
             // A thread, for it is nobody's child that the runtime could wait for.
@@ -97,6 +100,8 @@ impl Processes {
         let members = members.filter_map(|(name, entry)| Some((MemberName::parse(cluster, name)?, entry)));
         let processes = members.map(|(name, entry)| {
             let process = Process {
+                created: entry.created,
+                quota_outdated: false,
                 state: entry.told(),
                 tried_again: entry.is_tried_again(),
                 settings: entry.settings.clone(),
@@ -154,7 +159,10 @@ impl Processes {
         let pid = pid.ok_or_else(|| io::Error::other("process exited immediately"))?;
         folder::write(&note_path, &note(pid.as_raw_nonzero().get()))?;
         let state = State::Running { pid, since: Instant::now() };
-        entries.insert(name.to_owned(), Entry { state, settings: settings.clone(), holds, failures });
+        let crashed = entries.get(name).filter(|entry| entry.settings == *settings);
+        let created = crashed.map_or_else(|| Some(jiff::Timestamp::now()), |entry| entry.created);
+        entries
+            .insert(name.to_owned(), Entry { state, settings: settings.clone(), holds, failures, created });
         tokio::spawn(self.clone().watch(name.to_owned(), child, path));
         Ok(())
     }

@@ -80,6 +80,8 @@ impl World {
         let processes = self.processes.iter().map(|(name, process)| {
             let running = process.state == ProcessState::Running;
             let process = Process {
+                created: None,
+                quota_outdated: false,
                 state: process.state.clone(),
                 tried_again: process.tried_again,
                 settings: process.settings.clone(),
@@ -101,6 +103,9 @@ impl World {
         let serving = self.processes.iter().filter(|(_, process)| process.state == ProcessState::Running);
         let answers = serving.map(|(name, _)| (name.clone(), self.answer(name)));
         Observed {
+            orphaning: false,
+            client_endpoint_ready: None,
+            start_failures: Default::default(),
             cluster: Identity { name: "db".to_owned(), namespace: "prod".to_owned(), uid: self.uid.clone() },
             generation: 1,
             spec: (*self.spec).clone(),
@@ -248,6 +253,7 @@ impl World {
             version: "3.7.3".to_owned(),
             last: LogIndex(LAST - lag),
             applied: LogIndex(LAST - lag),
+            corrupt: false,
             no_space: false,
             list: (leader.is_some() && !listed.learner)
                 .then(|| MemberList { members: (*self.list).clone(), seen: Some(LogIndex(self.changes)) }),

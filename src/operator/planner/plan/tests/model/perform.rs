@@ -10,6 +10,7 @@ use super::look::{Drift, Found, Look};
 use super::{World, WorldDisk, WorldProcess};
 use crate::names::MemberName;
 use crate::observed::{DiskMark, DiskState, Listed, ProcessState, Service};
+use crate::plan::claims;
 use crate::plan::safety::quorum;
 use crate::settings::Settings;
 use crate::step::{Grant, Launch, Plan, Step};
@@ -208,7 +209,11 @@ impl World {
             return false;
         };
         let given_up = self.confirmed.empty.is_some();
-        assert!(self.listed(member).is_none() || given_up, "the disk of member {member} was released");
+        let is_unbound = look.seen.disks.get(member).is_some_and(claims::is_unbound) && seen.data.is_none();
+        assert!(
+            self.listed(member).is_none() || given_up || is_unbound,
+            "the disk of member {member} was released"
+        );
         if policy == RetentionPolicy::Retain {
             return self.mark(member, &seen.mark.clone().retired(look.seen.now), &look.found);
         }

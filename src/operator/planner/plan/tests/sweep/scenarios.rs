@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use kvorum_api::{OnDrain, Phase, RecoveryPolicy, RetentionPolicy, TimingMode};
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Release;
 use serde_json::{Value, json};
 
@@ -232,6 +233,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         &[
             (When::Soon, |world| image(world, "kvorum:first", 1)),
             (When::Soon, |world| image(world, "kvorum:second", 2)),
+        ],
+    ),
+    story(
+        "a rollback at feature level 1 halts and is reverted",
+        3,
+        |world| image(world, "kvorum:second", 2),
+        &[
+            (When::Soon, |world| world.feature_level = FeatureLevel(1)),
+            (When::Soon, |world| image(world, "kvorum:first", 1)),
+            (When::Soon, |world| {
+                assert_eq!((world.status.phase, world.serving_voters()), (Some(Phase::Halted), 2));
+                image(world, "kvorum:second", 2);
+            }),
         ],
     ),
     story(

@@ -1,0 +1,82 @@
+//! Compares PVCs with `spec.storage`.
+//!
+//! The class of a PVC is immutable and its size cannot shrink. A PVC that never bound contains no data, so it is
+//! deleted and recreated. A member on a bound PVC of another class migrates to a new one; see `removal`.
+
+use kvorum_api::{OperationKind, RetentionPolicy};
+
+use super::action::{act, wait};
+use super::health;
+use crate::names::MemberName;
+use crate::observed::{Claim, Disk, DiskMark, Observed};
+use crate::reason::{Reason, WaitingOn};
+use crate::step::{Plan, Step};
+use crate::validate::{Validated, bytes};
+
+/// Returns whether the disk is a PVC that was never bound to a volume.
+pub(super) fn is_unbound(disk: &Disk) -> bool {
+    disk.claim.as_ref().is_some_and(|claim| !claim.ever_bound)
+}
+
+/// Returns whether the spec names a storage class and the PVC was created for another.
+pub(super) fn has_other_class(validated: &Validated, claim: &Claim) -> bool {
+    let desired = &validated.spec.storage.class_name;
+    desired.is_some() && claim.class != *desired && claim.requested_class != *desired
+}
+
+fn is_outdated(validated: &Validated, claim: &Claim) -> bool {
+    let storage = &validated.spec.storage;
+    let class_removed = storage.class_name.is_none() && claim.requested_class.is_some();
+    // Kubernetes rounds fractional quantities.
+    let resized = bytes(&storage.size).is_some_and(|size| (size as u64).abs_diff(claim.requested_bytes) > 1);
+    class_removed || resized || has_other_class(validated, claim)
+}
+
+/// Plans the next step towards deleting the member's PVC if it never bound and differs from the spec.
+///
+/// The member must never have started. Otherwise an unbound PVC may be a pending restore from a snapshot.
+pub(super) fn discard_outdated(
+    validated: &Validated,
+    observed: &Observed,
+    member: &MemberName,
+    operation: OperationKind,
+) -> Option<Plan> {
+    let disk = observed.disks.get(member).filter(|disk| is_unbound(disk))?;
+    // An admission webhook may have changed the request, so a new PVC gets time to bind.
+    let is_new = observed.processes.get(member).is_some_and(|process| health::is_new(observed, process));
+    let discards = disk.is_leaving() || (!is_new && is_outdated(validated, disk.claim.as_ref()?));
+    let reason = Reason::UnboundClaim { member: member.clone() };
+    discards.then(|| discard(observed, member, reason, operation))?
+}
+
+/// Plans the next step towards deleting the member's Pod and then its PVC. Returns `None` once both are gone.
+pub(super) fn discard(
+    observed: &Observed,
+    name: &MemberName,
+    reason: Reason,
+    operation: OperationKind,
+) -> Option<Plan> {
+    let member = name.clone();
+    let waiting_on = match observed.processes.get(name) {
+        Some(process) if process.state.is_stopping() => WaitingOn::Stopping { members: vec![member] },
+        Some(_) => return Some(act(Step::Stop { member }, reason, operation, Some(name))),
+        None if observed.disks.get(name)?.is_leaving() => WaitingOn::DiskLeaving { member },
+        None => {
+            let step = Step::ReleaseDisk { member, policy: RetentionPolicy::Delete };
+            return Some(act(step, reason, operation, Some(name)));
+        }
+    };
+    Some(wait(reason, Some(waiting_on), Some(operation), Some(name)))
+}
+
+/// Deletes an unbound PVC of a previous resource with this name that never bootstrapped.
+pub(super) fn discard_abandoned(observed: &Observed) -> Option<Plan> {
+    let is_abandoned = |mark: &DiskMark| {
+        mark.owner != observed.cluster.uid && mark.cluster_id.is_none() && mark.leave.is_none()
+    };
+    let (member, _) = observed.disks.iter().find(|(name, disk)| {
+        let is_unused = !disk.is_leaving() && !observed.processes.contains_key(name);
+        is_unused && is_unbound(disk) && disk.mark.as_ref().is_some_and(is_abandoned)
+    })?;
+    discard(observed, member, Reason::UnboundClaim { member: member.clone() }, OperationKind::Form)
+}

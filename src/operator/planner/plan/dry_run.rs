@@ -1,0 +1,39 @@
+//! Guards a rolling update with a dry run, so that no member is stopped for a Pod that cannot be created.
+
+use std::time::Duration;
+
+use kvorum_api::OperationKind;
+
+use super::action::wait;
+use super::restart;
+use super::roster::Roster;
+use crate::names::MemberName;
+use crate::observed::Observed;
+use crate::reason::{Halt, Reason};
+use crate::step::{Launch, Plan, Step};
+use crate::validate::Validated;
+
+/// A change to a quota or an admission policy causes no watch event, so the dry run is repeated.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// Returns the launch that must pass a dry run before `plan` is performed, if any.
+pub fn launch_to_check(validated: &Validated, observed: &Observed, plan: &Plan) -> Option<Launch> {
+    let member = match (&plan.step, &plan.reason) {
+        (Step::Stop { member }, Reason::SettingsDiffer { .. }) => member,
+        (Step::MoveLeader { from, .. }, _) if plan.operation == Some(OperationKind::Roll) => from,
+        _ => return None,
+    };
+    let roster = Roster::of(observed)?;
+    Some(restart::join(validated, &roster, roster.seat(member)?))
+}
+
+/// Returns the plan that replaces a step whose dry run failed.
+pub fn halt_on_rejection(member: &MemberName, detail: String) -> Plan {
+    let why = Halt::Rejected { detail };
+    let waiting_on = why.manual_action();
+    let reason = Reason::Halted { member: member.clone(), why };
+    Plan {
+        check_again_after: RETRY_AFTER,
+        ..wait(reason, waiting_on, Some(OperationKind::Roll), Some(member))
+    }
+}
