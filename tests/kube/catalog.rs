@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 
 use crate::scenes::{self, Scene};
-use crate::{births, crowd, failures, figures, mishaps, operators, recovery, upgrade, walk_through};
+use crate::{
+    births, crowd, failures, figures, mishaps, mistakes, operators, recovery, upgrade, walk_through,
+};
 
 /// The part, name and function of each scenario, in running order. `.ci/run` runs the part `ci`, and
 /// `make test-long PART=kube-NAME` runs each of the others.
@@ -42,6 +44,16 @@ const SCENARIOS: &[(&str, &str, Scene)] = &[
     ("recovery", "majority-lost-confirm", recovery::confirm),
     ("recovery", "majority-lost-manual", recovery::manual),
     ("recovery", "all-pods-deleted", recovery::all_pods_deleted),
+    ("mistakes", "orphan", mistakes::orphan),
+    ("mistakes", "quota", mistakes::quota),
+    ("mistakes", "unschedulable", mistakes::unschedulable),
+    ("mistakes", "out-of-memory", mistakes::out_of_memory),
+    ("mistakes", "rejected-pod", mistakes::rejected_pod),
+    ("mistakes", "storage-changes", mistakes::storage_changes),
+    ("mistakes", "quorum-warnings", mistakes::quorum_warnings),
+    ("mistakes", "ready-service", mistakes::ready_service),
+    ("mistakes", "unusable-settings", mistakes::unusable_settings),
+    ("mistakes", "stored-settings", mistakes::stored_settings),
     ("ci", "hibernate", scenes::hibernate),
     ("ci", "deletion-protected", scenes::deletion_protected),
     ("ci", "delete-and-return", scenes::delete_and_return),

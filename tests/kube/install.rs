@@ -4,7 +4,8 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde_yaml::Value;
 
 use crate::bench::{Bench, NAMESPACE, SYSTEM};
 
@@ -44,11 +45,24 @@ pub(crate) fn install_current(bench: &Bench) -> Result<()> {
         ["charts/kvorum-operator", "charts/kvorum-cluster"].map(|chart| bench.path(chart));
     let cluster = cluster.to_string_lossy();
     bench.helm(&["lint", "--strict", &operator.to_string_lossy(), &cluster])?;
+    check_unusual_values(bench, &operator.to_string_lossy(), "commonLabels")?;
+    check_unusual_values(bench, &cluster, "labels")?;
     install_chart(bench, &operator)?;
     let dry_run = ["apply", "--server-side", "--force-conflicts", "--dry-run=server", "--filename"];
     bench.run(bench.tool("kubectl").args(dry_run).arg(bench.path("manifests/install.yaml")))?;
     let manifest = bench.helm(&["template", "by-chart", &cluster, "--namespace", NAMESPACE])?;
     bench.apply_dry(&manifest).map(drop)
+}
+
+/// Renders a chart with a subchart's `enabled` value, a numeric namespace and a label that the chart also sets.
+fn check_unusual_values(bench: &Bench, chart: &str, labels: &str) -> Result<()> {
+    let values = format!(r"--set=enabled=true,{labels}.app\.kubernetes\.io/managed-by=team");
+    for document in bench.helm(&["template", "db", chart, "--namespace=123", &values])?.split("\n---\n") {
+        // The parser rejects duplicate keys.
+        let object: Value = serde_yaml::from_str(document)?;
+        ensure!(!object["metadata"]["namespace"].is_number(), "unquoted namespace in {document}");
+    }
+    Ok(())
 }
 
 /// Installs the 0.1 operator with the chart, the CRD and the image script of that release.

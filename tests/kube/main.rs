@@ -16,6 +16,7 @@ mod failures;
 mod figures;
 mod install;
 mod mishaps;
+mod mistakes;
 mod operators;
 #[path = "../common/page.rs"]
 mod page;
@@ -35,7 +36,7 @@ use bench::Bench;
 use scenes::{Scene, Stage};
 
 /// A run that takes longer is considered stuck. Enough for all scenarios on unoptimized images.
-const TIMEOUT: Duration = Duration::from_secs(35 * 60);
+const TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();

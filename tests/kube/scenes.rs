@@ -390,8 +390,7 @@ pub(crate) fn wrong_specs(stage: &Stage) -> Result<()> {
         ),
         ("timing: {electionTimeoutMs: 60000}", vec!["electionTimeoutMs", "50000"]),
         ("replicaz: 3", vec!["unknown field", "replicaz"]),
-        ("storage: {className: other}", vec!["className is other", "the field is immutable"]),
-        ("storage: {size: 1Mi}", vec!["1Mi", "cannot shrink"]),
+        ("storage: {size: 100Mi}", vec!["100Mi", "cannot shrink"]),
         ("bootstrap: {static: {}, srv: {own: {}}}", vec!["sets static srv", "exactly one of"]),
         (
             r#"bootstrap: {discovery: {etcd: {endpoints: ["http://a:1", "https://b:2"], token: t}}}"#,
