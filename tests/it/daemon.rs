@@ -1,0 +1,35 @@
+//! The server as a process and as a network service.
+
+mod dns;
+mod grpc;
+mod lifecycle;
+mod redirects;
+mod system;
+
+use std::time::Duration;
+
+use crate::common::bench::Bench;
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::Member;
+
+const LIMIT: Duration = Duration::from_secs(40);
+
+/// The client preface and an empty SETTINGS frame.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// Prepares the only member of a new cluster.
+fn single(bench: &Bench, flags: &[&str]) -> Member {
+    let flags = flags.iter().map(ToString::to_string).collect();
+    Cluster::prepare(bench, Plan { members: 1, flags, ..Plan::default() }).members.remove(0)
+}
+
+/// Makes the member start through `command`, which must exec its remaining arguments.
+fn wrap(member: &mut Member, command: &[&str]) {
+    let server = std::mem::replace(&mut member.program, command[0].into());
+    let arguments = command[1..].iter().map(ToString::to_string).chain([server.display().to_string()]);
+    member.flags.splice(..0, arguments);
+}
+
+fn authority(url: &str) -> &str {
+    url.trim_start_matches("http://")
+}

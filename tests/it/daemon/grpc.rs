@@ -1,0 +1,143 @@
+//! gRPC features that few clients use, and clients that cancel many calls.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use futures::future::join_all;
+use kvorum::proto::health::health_check_response::ServingStatus;
+use kvorum::proto::health::health_client::HealthClient;
+use kvorum::proto::health::{HealthCheckRequest, HealthListResponse};
+use prost::Message;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+use super::{LIMIT, single};
+use crate::common::bench::{Turn, our_story, story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::load::{put, put_request, text, watch_request};
+use crate::common::member::Member;
+use crate::discovery::call;
+use crate::range_request;
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+const GRPC: &str = "content-type: application/grpc";
+
+async fn pipe(command: &mut Command, input: &[u8]) -> std::process::Output {
+    let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn().expect("the program is installed");
+    child.stdin.take().unwrap().write_all(input).await.unwrap();
+    child.wait_with_output().await.unwrap()
+}
+
+/// Sends one message with curl, which does not interpret gRPC headers. Returns the headers and trailers, and the body.
+async fn send(member: &Member, path: &str, headers: &[&str], message: &[u8]) -> (String, Vec<u8>) {
+    let is_compressed = headers.iter().any(|header| header.starts_with("grpc-encoding"));
+    let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+    let mut curl = Command::new("curl");
+    curl.args("-sS --noproxy * --http2-prior-knowledge -D /dev/stderr --data-binary @-".split(' '));
+    curl.args(headers.iter().flat_map(|header| ["-H", header])).arg(format!("{}{path}", member.client_url));
+    let output = pipe(&mut curl, &[&[u8::from(is_compressed)][..], &length, message].concat()).await;
+    (text(&output.stderr), output.stdout)
+}
+
+#[test]
+fn gzip_requests_are_served_up_to_the_size_limit() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut member = single(bench, &[]);
+        member.start();
+        member.ready().await;
+        let gzip = async |size| {
+            pipe(&mut Command::new("gzip"), &put_request("key", &"a".repeat(size)).encode_to_vec())
+                .await
+                .stdout
+        };
+        for (encoding, message, expected) in [
+            ("gzip", gzip(5000).await, "grpc-status: 0"),
+            ("gzip", gzip(3 << 20).await, "grpc-status: 8"),
+            ("gzip", b"not gzip".to_vec(), "grpc-status: 13"),
+            ("zstd", gzip(1).await, "grpc-accept-encoding: gzip"),
+        ] {
+            let (headers, _) =
+                send(&member, PUT, &[GRPC, &format!("grpc-encoding: {encoding}")], &message).await;
+            assert!(headers.contains(expected), "expected {expected}: {headers}");
+        }
+        let stored = member.client().range(&range_request("key")).await.unwrap();
+        assert_eq!(stored.kvs[0].value, "a".repeat(5000));
+    });
+}
+
+#[test]
+fn large_metadata_and_health_list_are_served_with_unlimited_streams() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut member = single(bench, &["--max-concurrent-streams=0"]);
+        member.start();
+        member.ready().await;
+        let mut health = HealthClient::connect(member.client_url.clone()).await.unwrap();
+        for size in [20_000, 100_000] {
+            let mut request = tonic::Request::new(HealthCheckRequest::default());
+            request.metadata_mut().insert("baggage", "x".repeat(size).parse().unwrap());
+            assert_eq!(health.check(request).await.unwrap().get_ref().status(), ServingStatus::Serving);
+        }
+        let (headers, body) = send(&member, "/grpc.health.v1.Health/List", &[GRPC], &[]).await;
+        let list = HealthListResponse::decode(body.get(5..).expect(&headers)).unwrap();
+        assert_eq!(list.statuses[""].status(), ServingStatus::Serving);
+    });
+}
+
+#[test]
+fn requests_that_are_not_valid_grpc_write_nothing() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut member = single(bench, &[]);
+        member.start();
+        member.ready().await;
+        let message = put_request("key", "value").encode_to_vec();
+        for (headers, expected) in [
+            (&["content-type: text/plain"][..], "HTTP/2 415"),
+            (&[GRPC, "grpc-timeout: soon"], "grpc-status: 13"),
+        ] {
+            let (headers, _) = send(&member, PUT, headers, &message).await;
+            assert!(headers.contains(expected), "expected {expected}: {headers}");
+        }
+        let form = format!("\0\0\0\0\x0c{}", text(&message));
+        assert_eq!(call(super::authority(&member.client_url), "POST", PUT, &form).await.unwrap().0, 404);
+        assert_eq!(member.client().range(&range_request("key")).await.unwrap().count, 0);
+    });
+}
+
+#[test]
+fn grpc_timeout_ends_calls_and_streams() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let cluster = Cluster::form(bench, Plan { members: 2, ..Plan::steady() }).await;
+        cluster.members[1].pause();
+        let write = put_request("key", "value").encode_to_vec();
+        for (path, message) in
+            [(PUT, &write[..]), ("/etcdserverpb.Watch/Watch", &[]), ("/grpc.health.v1.Health/Watch", &[])]
+        {
+            let (headers, _) = send(&cluster.members[0], path, &[GRPC, "grpc-timeout: 200m"], message).await;
+            assert!(headers.contains("grpc-status: 4"), "{path}: {headers}");
+        }
+    });
+}
+
+#[test]
+fn cancelled_calls_do_not_break_their_connection() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut member = single(bench, &[]);
+        member.start();
+        member.ready().await;
+        let mut watch = member.client().watch(watch_request("key", 0)).await.unwrap();
+        assert!(watch.next().await.unwrap().unwrap().created);
+
+        member.pause();
+        let (hasty, get) =
+            (member.client().clone().with_call_timeout(Duration::from_secs(1)), range_request("key"));
+        let gets = join_all((0..200).map(|_| hasty.range(&get))).await;
+        assert!(gets.iter().filter(|get| get.is_err()).count() > 100);
+        // The resets must reach the server's socket before it resumes.
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        member.resume();
+
+        put(member.client(), "key", "value").await;
+        assert_eq!(watch.next().await.unwrap().expect("the watch survives").events.len(), 1);
+    });
+}

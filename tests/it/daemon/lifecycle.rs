@@ -1,0 +1,130 @@
+//! What clients see of a member that is stopping or not running.
+
+use std::time::{Duration, Instant};
+
+use kvorum::proto::health::HealthCheckRequest;
+use kvorum::proto::health::health_client::HealthClient;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::{HTTP2_PREFACE, LIMIT, authority};
+use crate::common::bench::{Turn, our_story};
+use crate::common::call::remove_member;
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::load::{put, put_request, watch_request};
+use crate::common::member::{Member, PATIENCE};
+use crate::common::wait::{holds, until};
+use crate::discovery::says;
+
+/// A gRPC client treats a connection as usable once the server responds to the preface.
+async fn speaks_http2(member: &Member) -> bool {
+    let mut stream = TcpStream::connect(authority(&member.client_url)).await.unwrap();
+    stream.write_all(HTTP2_PREFACE).await.unwrap();
+    stream.read_u8().await.is_ok()
+}
+
+async fn assert_no_write_fails(cluster: &Cluster) {
+    let client = cluster.client();
+    for _ in 0..9 {
+        client.put(&put_request("key", "value")).await.expect("a running member takes the write");
+    }
+}
+
+/// Waits until the member has received its first put.
+async fn wait_for_put(member: &Member) {
+    until("the put to arrive", PATIENCE, async || {
+        let metrics = member.client().http_get("/metrics").await.unwrap().text();
+        let line = metrics
+            .lines()
+            .find(|line| line.starts_with("grpc_server_started_total") && line.contains("\"Put\""));
+        holds(line.is_some_and(|line| !line.ends_with(" 0")), line)
+    })
+    .await;
+}
+
+#[test]
+fn a_member_that_is_not_running_serves_state_but_no_grpc() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan::steady()).await;
+        let follower = (cluster.leadership().await.leader + 1) % 3;
+        let member = &mut cluster.members[follower];
+        assert!(speaks_http2(member).await);
+        member.stop().await;
+        member.wipe();
+        member.start();
+        let reason = says(member, "safe", "").await;
+
+        assert!(!speaks_http2(member).await);
+        assert!(member.client().http_get("/livez").await.unwrap().is_success());
+        assert!(!member.client().ready().await.unwrap().healthy);
+        for _ in 0..50 {
+            let error = member.status().await.unwrap_err();
+            assert!(!error.is_unsent() && error.to_string().contains(&reason), "{error:?}");
+        }
+        for command in [&["put", "key", "value"][..], &["get", "key"], &["endpoint", "status"]] {
+            let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+            let output = ctl.args(["--endpoints", &member.client_url]).args(command).output().await.unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(stderr.contains("member is not running: "), "{command:?}: {stderr}");
+        }
+        assert_no_write_fails(&cluster).await;
+    });
+}
+
+#[test]
+fn a_removed_member_that_stays_up_serves_no_grpc() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let flags = vec!["--kvorum-hold-when-removed".into(), "--strict-reconfig-check=false".into()];
+        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let leader = cluster.leadership().await.leader;
+        let member = &cluster.members[(leader + 1) % 3];
+        remove_member(cluster.members[leader].client(), member.id().await).await;
+        until("gRPC to end", PATIENCE, async || holds(!speaks_http2(member).await, "it is served")).await;
+        says(member, "removed", "").await;
+        assert_no_write_fails(&cluster).await;
+    });
+}
+
+#[test]
+fn a_stopping_leader_or_follower_completes_writes_in_flight() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        for offset in [0, 1] {
+            let mut cluster = Cluster::form(bench, Plan::steady()).await;
+            let index = cluster.leadership().await.leader + offset;
+            let mut member = cluster.members.remove(index % 3);
+            let _watch = member.client().watch(watch_request("key", 0)).await.unwrap();
+            let mut health = HealthClient::connect(member.client_url.clone()).await.unwrap();
+            let _health_watch = health.watch(HealthCheckRequest::default()).await.unwrap();
+
+            cluster.members.iter().for_each(Member::pause);
+            let stop = async {
+                wait_for_put(&member).await;
+                member.ask_to_stop();
+                // Longer than three default election timeouts, and well within this cluster's.
+                tokio::time::sleep(Duration::from_secs(4)).await;
+                assert!(TcpStream::connect(authority(&member.client_url)).await.is_err());
+                cluster.members.iter().for_each(Member::resume);
+            };
+            let request = put_request("key", "value");
+            tokio::join!(member.client().put(&request), stop).0.expect("the write completes");
+            member.end().await;
+            assert!(!member.log_text().contains("did not finish in time"), "a stream delayed the stop");
+            put(&cluster.client(), "key", "later").await;
+        }
+    });
+}
+
+#[test]
+fn a_member_without_quorum_does_not_wait_for_writes_to_time_out() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan { members: 2, ..Plan::steady() }).await;
+        cluster.members[1].kill();
+        let client = cluster.members[0].client().clone();
+        let write = tokio::spawn(async move { client.put(&put_request("key", "value")).await });
+        wait_for_put(&cluster.members[0]).await;
+        let start = Instant::now();
+        cluster.members[0].stop().await;
+        assert!(start.elapsed() < cluster.plan.election, "{:?}", start.elapsed());
+        assert!(write.await.unwrap().is_err());
+    });
+}

@@ -1,0 +1,56 @@
+//! v2 discovery behind HTTP redirects.
+
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use super::{LIMIT, single};
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::member::Member;
+use crate::discovery::{Service, says};
+
+/// Starts a server that redirects each request to the same path under `base`, and returns its URL.
+async fn redirect_to(base: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut stream, mut line) = (BufReader::new(stream), String::new());
+            stream.read_line(&mut line).await.unwrap();
+            let path = line.split(' ').nth(1).unwrap_or_default();
+            let response =
+                format!("HTTP/1.1 302 Found\r\nLocation: {base}{path}\r\nContent-Length: 0\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.unwrap();
+            // Closing with unread data would reset the connection.
+            let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+        }
+    });
+    url
+}
+
+fn discover(bench: &Bench, url: &str) -> Member {
+    let mut member = single(bench, &[&format!("--discovery={url}")]);
+    member.flags.retain(|flag| !flag.starts_with("--initial-cluster"));
+    member.start();
+    member
+}
+
+#[test]
+fn discovery_follows_redirects() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut service = Service::place(bench);
+        service.start().await;
+        let path = service.new_token(1).await.trim().replace(&service.url(), "");
+        let mut member = discover(bench, &(redirect_to(service.url()).await + &path));
+        member.ready().await;
+        let (_, registered) = service.call("GET", &path, "").await.unwrap();
+        assert!(registered.contains(&member.peer_url), "{registered}");
+    });
+}
+
+#[test]
+fn a_redirect_loop_is_reported() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let member = discover(bench, &(redirect_to(String::new()).await + "/token"));
+        says(&member, "starting", "too many redirects").await;
+    });
+}
