@@ -64,10 +64,7 @@ async fn write_keys(local: &Local, prefix: &str) {
 
 /// Starts a cluster, writes to it, and inflicts `loss` on `members` at the same moment.
 async fn lose(bench: &Bench, loss: Loss, members: &[u32], leader: u32) -> Local {
-    inflict(bench, Local::born(bench, &spec("")).await, loss, members, leader).await
-}
-
-async fn inflict(bench: &Bench, local: Local, loss: Loss, members: &[u32], leader: u32) -> Local {
+    let local = Local::born(bench, &spec("")).await;
     local.hand_over_to(leader).await;
     let processes = local.processes();
     let pid = |member: u32| processes[&format!("db-{member}")];
@@ -199,17 +196,15 @@ fn a_rolled_back_majority_catches_up_from_the_surviving_leader() {
 #[test]
 fn a_rolled_back_majority_that_elects_a_leader_replaces_the_survivor() {
     our_story(Turn::Shared, TIMEOUT, async |bench| {
-        // The survivor either exits on the conflicting log or fails the hash comparison.
-        let spec = format!(
-            "{{{STEADY}, replacement: {{unhealthyAfterSeconds: 15}}, corruptionCheck: {{intervalSeconds: 2}}}}"
-        );
-        let mut local = inflict(bench, Local::born(bench, &spec).await, Loss::RolledBack, &[0, 1], 0).await;
+        let mut local = lose(bench, Loss::RolledBack, &[0, 1], 0).await;
         let survivor = local.processes()["db-2"];
         signal(survivor, Signal::STOP);
         put(&local.client(&[0, 1]), "key/diverged", "value").await;
         signal(survivor, Signal::CONT);
         local.voters_become_within(2 * SETTLES_WITHIN, &["db-0", "db-1", "db-3"]).await;
         assert_eq!(range(&local.client(&[3]), &crate::prefix_request("key/")).await.kvs.len(), KEYS + 1);
+        let replaced = local.status().expect("a status").replaced;
+        assert!(replaced[0].because.contains("conflicts with committed entry"), "{replaced:?}");
         local.keeps_disks(&[SURVIVOR]).await;
         local.stop().await;
     });

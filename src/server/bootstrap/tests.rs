@@ -497,7 +497,10 @@ async fn a_newer_wal_is_refused_and_left_unchanged() {
         match case {
             "force" => machine.first.recover = Recover::Forced,
             "token" => machine.first.recover = Recover::With("1-7f3c/a/b/3.9/0".parse().unwrap()),
-            "backup" => std::fs::create_dir(directory.join("before-7f3c")).unwrap(),
+            "backup" => {
+                std::fs::create_dir(directory.join("before-7f3c")).unwrap();
+                std::fs::write(directory.join("before-7f3c/copied-as"), "before-7f3c").unwrap();
+            }
             _ => {}
         }
         std::fs::write(directory.join("member/wal/0000000000000001.log"), header).unwrap();
