@@ -4,16 +4,16 @@
 //! so it also works for etcd.
 
 use std::collections::HashMap;
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -73,10 +73,8 @@ impl Network {
     }
 
     async fn relay(self, mut inbound: TcpStream, target: String, backend: SocketAddr) -> io::Result<()> {
-        let (remote, local) = (inbound.peer_addr()?, inbound.local_addr()?);
-        let processes = self.0.borrow().processes.clone();
         // A connection from an unknown process is closed, because it could bypass a partition.
-        let dialer = spawn_blocking(move || find_socket_owner(remote, local, processes)).await?;
+        let dialer = find_socket_owner(peer_inode(&inbound)?, &self.0.borrow().processes);
         let dialer = dialer.ok_or(io::ErrorKind::NotFound)?;
         let (forward, backward) = ((dialer.clone(), target.clone()), (target, dialer));
         // The TCP handshake takes one round trip.
@@ -139,26 +137,54 @@ impl Network {
     }
 }
 
-/// Returns the name of the process that holds the connection from `source` to `destination`.
-fn find_socket_owner(
-    source: SocketAddr,
-    destination: SocketAddr,
-    processes: HashMap<String, PathBuf>,
-) -> Option<String> {
-    const INODE_COLUMN: usize = 9;
-    let (SocketAddr::V4(source), SocketAddr::V4(destination)) = (source, destination) else { return None };
-    let hex = |address: SocketAddrV4| {
-        format!("{:08X}:{:04X}", u32::from_ne_bytes(address.ip().octets()), address.port())
-    };
-    let endpoints = format!("{} {}", hex(source), hex(destination));
-    // The kernel can skip a row if the table changes during the read.
-    let socket = (0..3).find_map(|_| {
-        let table = fs::read_to_string("/proc/net/tcp").ok()?;
-        let row = table.lines().find(|row| row.contains(&endpoints))?;
-        Some(PathBuf::from(format!("socket:[{}]", row.split_whitespace().nth(INODE_COLUMN)?)))
-    })?;
-    processes.into_iter().find_map(|(name, process)| {
+/// Returns the name of the process that holds a socket.
+fn find_socket_owner(inode: u32, processes: &HashMap<String, PathBuf>) -> Option<String> {
+    let socket = PathBuf::from(format!("socket:[{inode}]"));
+    processes.iter().find_map(|(name, process)| {
         let mut descriptors = fs::read_dir(process.join("fd")).ok()?.flatten();
-        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|file| file == socket)).then_some(name)
+        descriptors
+            .any(|entry| fs::read_link(entry.path()).is_ok_and(|file| file == socket))
+            .then(|| name.clone())
     })
+}
+
+/// Returns the inode of the other end of a loopback connection, using sock_diag(7). Reading `/proc/net/tcp`
+/// instead would scan the kernel's whole socket table, which is slow enough to make dials time out.
+fn peer_inode(stream: &TcpStream) -> io::Result<u32> {
+    const SOCK_DIAG_BY_FAMILY: [u8; 2] = 20u16.to_ne_bytes();
+    const NLM_F_REQUEST: [u8; 2] = 1u16.to_ne_bytes();
+    const AF_INET: u8 = 2;
+    const IPPROTO_TCP: u8 = 6;
+    let (SocketAddr::V4(source), SocketAddr::V4(destination)) = (stream.peer_addr()?, stream.local_addr()?)
+    else {
+        return Err(io::ErrorKind::Unsupported.into());
+    };
+    let mut request = [0u8; 72];
+    // struct nlmsghdr
+    request[0..4].copy_from_slice(&72u32.to_ne_bytes());
+    request[4..6].copy_from_slice(&SOCK_DIAG_BY_FAMILY);
+    request[6..8].copy_from_slice(&NLM_F_REQUEST);
+    // struct inet_diag_req_v2, matching any state and any cookie
+    request[16..18].copy_from_slice(&[AF_INET, IPPROTO_TCP]);
+    request[20..24].fill(0xff);
+    request[24..26].copy_from_slice(&source.port().to_be_bytes());
+    request[26..28].copy_from_slice(&destination.port().to_be_bytes());
+    request[28..32].copy_from_slice(&source.ip().octets());
+    request[44..48].copy_from_slice(&destination.ip().octets());
+    request[64..72].fill(0xff);
+
+    let kernel = socket_with(
+        AddressFamily::NETLINK,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?;
+    rustix::io::write(&kernel, &request)?;
+    // struct nlmsghdr, then struct inet_diag_msg, whose last field is the inode
+    let mut response = [0u8; 88];
+    rustix::io::read(&kernel, &mut response[..])?;
+    if response[4..6] != SOCK_DIAG_BY_FAMILY {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(u32::from_ne_bytes(response[84..].try_into().expect("four bytes")))
 }
