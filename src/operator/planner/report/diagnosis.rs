@@ -28,7 +28,7 @@ pub(super) fn diagnose(
         return degraded;
     }
     let is_degraded = degraded.0 == ConditionStatus::True;
-    let mut causes = member_causes(observed, is_degraded);
+    let mut causes = member_causes(observed, roster, is_degraded);
     if causes.is_empty()
         && matches!(plan.step, Step::Form { .. } | Step::Start(_) | Step::ServeDiscovery { .. })
     {
@@ -47,7 +47,11 @@ pub(super) fn diagnose(
 }
 
 /// Groups the members that cannot run by cause. A crash in a degraded cluster is reported without delay.
-fn member_causes(observed: &Observed, is_degraded: bool) -> BTreeMap<&str, Vec<String>> {
+fn member_causes<'a>(
+    observed: &'a Observed,
+    roster: Option<&Roster<'_>>,
+    is_degraded: bool,
+) -> BTreeMap<&'a str, Vec<String>> {
     let stuck = observed.processes.iter().filter_map(|(name, process)| {
         let cause = match &process.state {
             ProcessState::Starting { detail } => {
@@ -58,7 +62,9 @@ fn member_causes(observed: &Observed, is_degraded: bool) -> BTreeMap<&str, Vec<S
         };
         Some((name, cause?))
     });
-    let rejected = observed.start_failures.iter().filter(|(name, _)| !observed.processes.contains_key(*name));
+    let rejected = observed.start_failures.iter().filter(|(name, _)| {
+        !observed.processes.contains_key(*name) && roster.is_none_or(|roster| roster.seat(name).is_some())
+    });
     let mut causes = BTreeMap::<_, Vec<_>>::new();
     for (name, cause) in stuck.chain(rejected.map(|(name, error)| (name, error.as_str()))) {
         causes.entry(cause).or_default().push(name.to_string());

@@ -42,7 +42,7 @@ pub struct Report {
 impl Report {
     /// Returns a Warning for each problem that `previous` did not show and [`Report::event`] does not cover.
     #[doc(hidden)]
-    pub fn warnings(&self, previous: &[Condition]) -> Vec<Event> {
+    pub fn warnings(&self, previous: &KvorumClusterStatus) -> Vec<Event> {
         let is_problem = |condition: &&Condition| match condition.kind {
             ConditionType::Degraded | ConditionType::QuorumLost => condition.status == ConditionStatus::True,
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,
@@ -51,11 +51,18 @@ impl Report {
         let mut warnings: Vec<Event> = Vec::new();
         for problem in self.status.conditions.iter().filter(is_problem) {
             let reason = format!("{:?}", problem.reason);
-            let is_known = previous.iter().filter(is_problem).any(|old| old.message == problem.message);
+            let is_known =
+                previous.conditions.iter().filter(is_problem).any(|old| old.message == problem.message);
             if !is_known && self.event.iter().chain(&warnings).all(|event| event.reason != reason) {
                 warnings.push(Event { warning: true, reason, note: problem.message.clone() });
             }
         }
+        let changes =
+            self.status.pending_changes.iter().filter(|change| !previous.pending_changes.contains(change));
+        warnings.extend(changes.filter_map(|change| {
+            let note = format!("cannot apply {}: {}", change.field, change.because.as_ref()?);
+            Some(Event { warning: true, reason: "ChangeBlocked".to_owned(), note })
+        }));
         warnings
     }
 }
@@ -304,7 +311,8 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
     if reason == ConditionReason::NoEndpoints {
         return None;
     }
-    Some(Event { warning: held != ConditionStatus::True, reason: format!("{reason:?}"), note: message })
+    let warning = held != ConditionStatus::True && reason != ConditionReason::Maintaining;
+    Some(Event { warning, reason: format!("{reason:?}"), note: message })
 }
 
 #[cfg(test)]

@@ -20,13 +20,13 @@ fn quorum_loss_warns_once_and_names_the_cause() {
         process.state = ProcessState::Failing { detail: "OOMKilled".to_owned() };
     }
     let report = told_of(&observed);
-    let events = report.warnings(&[]).into_iter().chain(report.event.clone());
+    let events = report.warnings(&observed.status).into_iter().chain(report.event.clone());
     let notes: Vec<_> = events
         .filter(|event| event.warning && event.reason == "QuorumLost")
         .map(|event| event.note)
         .collect();
     assert_eq!(notes, ["no member can reach a quorum; db-1, db-2: OOMKilled"]);
-    assert_eq!(report.warnings(&report.status.conditions), []);
+    assert_eq!(report.warnings(&report.status), []);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_replacement_is_degraded_but_a_scale_out_is_not() {
 fn ready_requires_an_endpoint() {
     let report = told_of(&Observed { client_endpoint_ready: Some(false), ..look(&[]) });
     holds(&report, ConditionType::Ready, ConditionStatus::False, ConditionReason::NoEndpoints);
-    assert_eq!((report.warnings(&[]), report.event), (Vec::new(), None));
+    assert_eq!((report.warnings(&Default::default()), report.event), (Vec::new(), None));
 }
 
 #[test]
@@ -79,4 +79,21 @@ fn all_terminating_pvcs_are_named() {
     observed.disks.values_mut().for_each(|disk| disk.state = DiskState::Leaving);
     let (_, message) = degraded(&observed);
     assert!(message.starts_with("PVCs db-0, db-1, db-2 are Terminating"), "{message}");
+}
+
+#[test]
+fn the_failed_start_of_a_removed_member_is_ignored() {
+    let mut observed = look(&[]);
+    observed.start_failures.insert(observed.member(3), "exceeded quota".to_owned());
+    assert_eq!(degraded(&observed).0, ConditionReason::Settled);
+}
+
+#[test]
+fn a_blocked_change_warns_once() {
+    let mut observed = look(&[]);
+    observed.refused.insert("Service db-client".to_owned(), "denied".to_owned());
+    let report = told_of(&observed);
+    let notes: Vec<_> = report.warnings(&observed.status).into_iter().map(|event| event.note).collect();
+    assert_eq!(notes, ["cannot apply Service db-client: denied"]);
+    assert_eq!(report.warnings(&report.status), []);
 }

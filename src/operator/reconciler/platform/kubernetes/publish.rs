@@ -2,7 +2,7 @@
 
 use kube::Resource;
 use kube::runtime::events::{Event, EventType};
-use kvorum_api::KvorumCluster;
+use kvorum_api::{KvorumCluster, KvorumClusterStatus};
 
 use super::{Found, Kubernetes, failed};
 use crate::observed::Observed;
@@ -35,7 +35,7 @@ pub(super) async fn make_known(
         let told = KvorumCluster { status: Some(report.status.clone()), ..cluster.clone() };
         place.server.replace_status(&told).await.map_err(|error| failed("write the status", error))?;
     }
-    let warnings = report.warnings(cluster.status.as_ref().map_or(&[], |status| &status.conditions));
+    let warnings = report.warnings(cluster.status.as_ref().unwrap_or(&KvorumClusterStatus::default()));
     for event in warnings.iter().chain(&report.event) {
         let sent = place.recorder.publish(&kube_event(event), &cluster.object_ref(&())).await;
         // History is for people; the cluster does not wait for it.
