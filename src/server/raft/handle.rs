@@ -138,6 +138,12 @@ impl Handle {
         let _ = self.shared.removed.subscribe().wait_for(|removed| *removed).await;
     }
 
+    /// Resolves with the reason if the leader's log contradicts entries that this member has committed. The member
+    /// accepts no more entries and must stop serving.
+    pub async fn diverged(&self) -> String {
+        self.shared.diverged.wait().await.clone()
+    }
+
     /// Resolves when this member cannot go on, such as after a failed sync of its log; the process
     /// must stop then.
     pub async fn fault(&self) -> Fault {

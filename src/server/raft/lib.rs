@@ -41,6 +41,7 @@ mod change;
 mod checkpoint;
 mod codec;
 mod courier;
+mod divergence;
 mod election;
 mod error;
 mod failover;

@@ -15,7 +15,7 @@ use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, Notify, SetOnce, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +34,7 @@ use super::read_index::Reads;
 use super::retention::Retention;
 use super::status::{LeaderClock, Status};
 use super::transport::Names;
-use super::types::{Raft, StoredMembership, Vote, client_index};
+use super::types::{Raft, StoredMembership, client_index};
 
 /// Told of every applied change, mostly on the Raft thread: it must be cheap and never wait.
 pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;
@@ -76,6 +76,8 @@ pub(super) struct Shared {
     pub memberships: watch::Sender<StoredMembership>,
     pub removed: watch::Sender<bool>,
     pub fault: watch::Sender<Option<Fault>>,
+    /// Why this member's committed log differs from the leader's.
+    pub diverged: SetOnce<String>,
     pub committed_hint: CommittedHint,
     pub flushed: Flushed,
     /// So much of the log stays behind a checkpoint, for members that lag.
@@ -134,14 +136,6 @@ impl Shared {
 
     pub(super) fn membership_applied(&self, membership: &StoredMembership) {
         self.memberships.send_replace(membership.clone());
-    }
-
-    /// Records a heartbeat or an append, unless it comes from a deposed leader.
-    pub(super) fn heard_from_leader(&self, vote: &Vote) {
-        if self.promise.get().is_none_or(|own| own.leader_id.term <= vote.leader_id.term) {
-            self.leader_clock.hear();
-            self.election_timer.reset();
-        }
     }
 
     pub(super) fn met_other_epoch(&self) {

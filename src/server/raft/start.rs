@@ -181,6 +181,7 @@ fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -
         memberships: Default::default(),
         removed: watch::Sender::new(false),
         fault: watch::Sender::new(None),
+        diverged: Default::default(),
         committed_hint: log.hint(),
         flushed: log.flushed(),
         catchup_entries: start.catchup_entries,

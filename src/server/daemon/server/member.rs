@@ -27,6 +27,8 @@ use super::{compactor, publish, systemd};
 pub(super) enum Waited {
     Ended(Ended),
     Withdrawn(Withdrawal),
+    /// The leader lacks writes that this member has committed. The data stays usable for a recovery.
+    Diverged(String),
 }
 
 /// The components that start once the member's identity is known.
@@ -172,6 +174,7 @@ impl Member {
                 Ok(Waited::Ended(Ended::Removed))
             }
             fault = self.raft.fault() => Err(fault.into()),
+            reason = self.raft.diverged() => Ok(Waited::Diverged(reason)),
             withdrawal = self.guard(config) => Ok(Waited::Withdrawn(withdrawal)),
             never = work => match never {},
         }

@@ -150,7 +150,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
         _ => ports.refuse_grpc(),
     }
     member.raft.shutdown(config.request_timeout()).await;
-    if let Ok(Waited::Withdrawn(Withdrawal(reason))) = &ended {
+    if let Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason)) = &ended {
         founding.stopped();
         ports.go_back();
         tokio::select! {
@@ -161,6 +161,6 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     ports.close().await;
     match ended? {
         Waited::Ended(ended) => Ok(ended),
-        Waited::Withdrawn(_) => Ok(Ended::Stopped),
+        Waited::Withdrawn(_) | Waited::Diverged(_) => Ok(Ended::Stopped),
     }
 }

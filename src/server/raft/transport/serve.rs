@@ -9,7 +9,7 @@ use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use kvorum_core::types::MemberId;
 use openraft::errors::ClientWriteError;
-use openraft::raft::ClientWriteResult;
+use openraft::raft::{AppendEntriesRequest, ClientWriteResult};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
@@ -23,7 +23,7 @@ use super::{PREFACE, snapshot};
 use crate::codec::{self, bad};
 use crate::shared::Shared;
 use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
-use crate::{change, failover, feature_level, found, leadership, read_index};
+use crate::{change, divergence, failover, feature_level, found, leadership, read_index};
 
 /// Control requests that one peer may have under way here.
 const REQUESTS_MAX: usize = 256;
@@ -138,16 +138,26 @@ fn raft(shared: &Shared) -> io::Result<&Raft> {
     shared.raft().map_err(io::Error::other)
 }
 
+/// Records contact with the leader, and returns whether the append or heartbeat may go to openraft.
+fn admit_append(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    // openraft responds to a deposed leader with the new term.
+    if shared.promise.get().is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
+        return true;
+    }
+    shared.leader_clock.hear();
+    shared.election_timer.reset();
+    !divergence::detect(shared, request)
+}
+
 /// Appends go to openraft as they come; its answers go back in the same order.
 async fn serve_append(shared: &Arc<Shared>, reader: Reader, mut writer: FrameWriter) -> io::Result<()> {
     let hearing = Arc::clone(shared);
     let requests = stream::unfold((reader, hearing), |(mut reader, shared)| async move {
         let request = match reader.next().await.and_then(Request::get) {
-            Ok(Request::Append(request)) => request,
+            Ok(Request::Append(request)) if admit_append(&shared, &request) => request,
             // The answers already owed still go out; the connection ends behind them.
             Ok(_) | Err(_) => return None,
         };
-        shared.heard_from_leader(&request.vote);
         Some((request, (reader, shared)))
     });
     let mut answers = Box::pin(raft(shared)?.stream_append(requests).fuse());
@@ -203,7 +213,9 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
     let raft = shared.raft().ok()?;
     Some(match request {
         Request::Append(request) => {
-            shared.heard_from_leader(&request.vote);
+            if !admit_append(shared, &request) {
+                return None;
+            }
             let prev = request.prev_log_id;
             let response = raft.append_entries(request).await.ok()?;
             if response.is_conflict() && prev.is_none() {
