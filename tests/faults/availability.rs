@@ -262,20 +262,30 @@ fn unready_member_fails_no_write() {
     });
 }
 
-#[test]
-fn graceful_stop_fails_no_write() {
+/// Restarts a member three times under load. An `offset` of 0 selects the current leader.
+fn graceful_stop(offset: usize) {
     story(Turn::Alone, LIMIT, async |bench| {
         let mut cluster = Cluster::form(bench, Plan::default()).await;
         let writers = GoWriters::start(bench, &cluster, 16).await;
         for _ in 0..3 {
             // gRPC reconnects to the restarted member after a backoff.
             sleep(Duration::from_secs(3)).await;
-            let follower = (cluster.leadership().await.leader + 1) % 3;
-            cluster.members[follower].stop().await;
+            let index = (cluster.leadership().await.leader + offset) % 3;
+            cluster.members[index].stop().await;
             cluster.start().await;
         }
         writers.assert_no_errors(bench).await;
     });
+}
+
+#[test]
+fn graceful_stop_of_a_follower_fails_no_write() {
+    graceful_stop(1);
+}
+
+#[test]
+fn graceful_stop_of_the_leader_fails_no_write() {
+    graceful_stop(0);
 }
 
 /// Writers that use etcd's Go client, whose load balancing and retry rules decide which errors a user sees.
