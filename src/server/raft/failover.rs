@@ -15,7 +15,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kvorum_core::types::{MemberId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::shared::Shared;
 use super::status::Status;
@@ -74,10 +74,18 @@ async fn follow(shared: &Arc<Shared>, followed: Leadership) {
     peer.control.until(true).await;
     peer.control.until(false).await;
     // The others may be slow to notice or to answer. A campaign changes the term and ends this.
+    let mut agreed_at = None;
     while !peer.control.is_up() {
-        let is_voter = shared.voters().contains(&shared.me);
-        if is_voter && lost_to_quorum(shared, followed).await {
-            campaign(shared, followed).await;
+        if shared.voters().contains(&shared.me)
+            && let Some(ranks) = ask_quorum(shared, followed).await
+        {
+            // The voter with the longest log or the lowest ID goes first, and syncs its own vote before it asks
+            // for ours. Ranks are compared in each round, because the leader's last entries may still arrive.
+            let own = (last_position(shared), Reverse(shared.me));
+            let waited = agreed_at.get_or_insert_with(Instant::now).elapsed();
+            if ranks.iter().all(|rank| *rank < own) || waited >= shared.timing.election * 3 / 4 {
+                campaign(shared, followed).await;
+            }
         }
         sleep(shared.timing.heartbeat).await;
     }
@@ -97,19 +105,15 @@ async fn campaign(shared: &Shared, lost: Leadership) {
     }
 }
 
-/// Whether a quorum of voters, this one included, has lost its links; and it is our turn.
-async fn lost_to_quorum(shared: &Shared, lost: Leadership) -> bool {
+/// Returns the ranks of the other voters that have lost the leader, if they form a quorum with this member.
+async fn ask_quorum(shared: &Shared, lost: Leadership) -> Option<Vec<Rank>> {
     let voters = shared.voters();
     let quorum = voters.len() / 2 + 1;
     let others = voters.into_iter().filter(|voter| *voter != shared.me && *voter != lost.leader);
     let mut asked: FuturesUnordered<_> = others.map(|voter| ask(shared, voter, lost)).collect();
     let mut agreed = Vec::new();
     while agreed.len() + 1 < quorum {
-        match asked.next().await {
-            Some(Some(rank)) => agreed.push(rank),
-            Some(None) => {}
-            None => return false,
-        }
+        agreed.extend(asked.next().await?);
     }
     // A voter that responds a little later may rank higher, and two campaigns would split the vote.
     let remaining = async {
@@ -118,12 +122,7 @@ async fn lost_to_quorum(shared: &Shared, lost: Leadership) -> bool {
         }
     };
     let _ = timeout(shared.timing.heartbeat / 2, remaining).await;
-    let mine = (last_position(shared), Reverse(shared.me));
-    if agreed.iter().any(|theirs| *theirs > mine) {
-        // The voter with the longer log or the lower ID goes first. It syncs its own vote before it asks for ours.
-        sleep(shared.timing.election * 3 / 4).await;
-    }
-    true
+    Some(agreed)
 }
 
 type Rank = (Option<LogId>, Reverse<MemberId>);

@@ -74,8 +74,8 @@ struct Health {
     active_since: Option<Instant>,
     levels: Option<MemberLevels>,
     probes: Probes,
-    /// The kind of connection error that was last logged as a warning.
-    logged_error: Option<std::io::ErrorKind>,
+    has_logged_outage: bool,
+    has_logged_incompatible: bool,
     /// When the log last said that the clocks differ.
     told_clock: Option<Instant>,
 }
@@ -143,15 +143,20 @@ impl Peer {
     }
 
     pub(super) fn disconnected(&self, reason: &std::io::Error) {
-        *self.health.lock() = Health::default();
+        *self.health.lock() = Health { has_logged_outage: true, ..Health::default() };
         self.metrics.disconnected.inc();
         tracing::warn!(peer = %self.id, %reason, "lost connection to peer");
     }
 
-    /// Records a failed dial. Warns only if the kind of error has changed.
+    /// Records a failed dial. Warns once per outage, and once more if the peer returns with an incompatible release.
     pub(super) fn unreachable(&self, error: &std::io::Error) {
         self.metrics.sent_failures.inc();
-        if self.health.lock().logged_error.replace(error.kind()) == Some(error.kind()) {
+        let mut health = self.health.lock();
+        let has_logged = match error.kind() {
+            std::io::ErrorKind::Unsupported => &mut health.has_logged_incompatible,
+            _ => &mut health.has_logged_outage,
+        };
+        if std::mem::replace(has_logged, true) {
             tracing::debug!(peer = %self.id, %error, "peer still cannot be reached");
         } else {
             tracing::warn!(peer = %self.id, %error, "peer cannot be reached");
