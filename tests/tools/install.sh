@@ -34,6 +34,7 @@ main() {
   # Removes the leftovers of an interrupted build.
   rm -rf "$cache"/.[a-z]*
 
+  case $wanted in etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
   case $wanted in etcd | all) install_parts etcd etcd-3.5; install_optional discovery ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
   case $wanted in
