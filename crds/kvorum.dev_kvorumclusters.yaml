@@ -70,19 +70,14 @@ spec:
                 properties:
                   mode:
                     default: Periodic
-                    description: |-
-                      `Periodic` (default) retains history for a duration. `Revision` retains a number of revisions.
-                      Changing it triggers a rolling update.
+                    description: '`Periodic` (default) retains history for a duration. `Revision` retains a number of revisions. Changing it triggers a rolling update.'
                     enum:
                     - Periodic
                     - Revision
                     type: string
                   retention:
                     default: '0'
-                    description: |-
-                      History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For
-                      `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a
-                      rolling update.
+                    description: History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a rolling update.
                     maxLength: 32
                     minLength: 1
                     pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
@@ -96,14 +91,10 @@ spec:
               bootstrap:
                 default:
                   static: {}
-                description: |-
-                  How the initial members discover each other. Set exactly one method; defaults to `static`. Not used
-                  once `status.clusterId` is set. Immutable.
+                description: How the initial members discover each other. Set exactly one method; defaults to `static`. Not used once `status.clusterId` is set. Immutable.
                 properties:
                   discovery:
-                    description: |-
-                      Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and
-                      `service`. Immutable.
+                    description: Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and `service`. Immutable.
                     nullable: true
                     properties:
                       etcd:
@@ -111,9 +102,7 @@ spec:
                         nullable: true
                         properties:
                           endpoints:
-                            description: |-
-                              Client endpoints of the discovery cluster, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`.
-                              Immutable.
+                            description: Client endpoints of the discovery cluster, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`. Immutable.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -143,9 +132,7 @@ spec:
                         nullable: true
                         type: object
                       url:
-                        description: |-
-                          Token URL of an etcd v2 discovery service, such as `http://10.0.0.9:8087/TOKEN`. The token must be
-                          unused and its size must equal `replicas`. Immutable.
+                        description: Token URL of an etcd v2 discovery service, such as `http://10.0.0.9:8087/TOKEN`. The token must be unused and its size must equal `replicas`. Immutable.
                         maxLength: 1024
                         minLength: 1
                         nullable: true
@@ -163,9 +150,7 @@ spec:
                       reason: FieldValueInvalid
                       rule: '[has(self.url), has(self.etcd), has(self.service)].filter(held, held).size() <= 1'
                   srv:
-                    description: |-
-                      Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly
-                      `replicas` members. Set exactly one of `domain` and `own`. Immutable.
+                    description: Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly `replicas` members. Set exactly one of `domain` and `own`. Immutable.
                     nullable: true
                     properties:
                       domain:
@@ -179,9 +164,7 @@ spec:
                           reason: FieldValueInvalid
                           rule: self.matches('^[A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?([.][A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?)*$')
                       own:
-                        description: |-
-                          Uses operator-managed records: the headless Service on Kubernetes, or a built-in DNS server in local
-                          mode. Set it to `{}`. Immutable.
+                        description: 'Uses operator-managed records: the headless Service on Kubernetes, or a built-in DNS server in local mode. Set it to `{}`. Immutable.'
                         nullable: true
                         type: object
                     type: object
@@ -210,15 +193,11 @@ spec:
               corruptionCheck:
                 default:
                   intervalSeconds: 14400
-                description: |-
-                  Periodic comparison of the members' data hashes. A member that differs from the majority is
-                  quarantined and replaced like any failed member.
+                description: Periodic comparison of the members' data hashes. A member that differs from the majority is quarantined and replaced like any failed member.
                 properties:
                   intervalSeconds:
                     default: 14400
-                    description: |-
-                      Interval between checks, in seconds. Each check reads all data on every member. 0 disables it.
-                      Defaults to 14400 (4 hours). Changing it triggers a rolling update.
+                    description: Interval between checks, in seconds. Each check reads all data on every member. 0 disables it. Defaults to 14400 (4 hours). Changing it triggers a rolling update.
                     format: int32
                     maximum: 604800.0
                     minimum: 0.0
@@ -226,15 +205,10 @@ spec:
                 type: object
               deletionProtection:
                 default: false
-                description: |-
-                  Makes the API server reject deletion of this cluster. Requires the admission policy from the operator
-                  chart. Defaults to false. Changing it does not restart Pods.
+                description: Makes the API server reject deletion of this cluster. Requires the admission policy from the operator chart. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               featureLevel:
-                description: |-
-                  Highest feature level the cluster may enable: 0 is Kvorum 0.1, and 1 is Kvorum 0.2. If unset, the
-                  level rises as soon as all members support it. Set it to 0 before an upgrade to keep rollback to 0.1
-                  possible. A raised level cannot be lowered. Changing it triggers a rolling update.
+                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, and 1 is Kvorum 0.2. If unset, the level rises as soon as all members support it. Set it to 0 before an upgrade to keep rollback to 0.1 possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
                 format: int32
                 maximum: 1.0
                 minimum: 0.0
@@ -242,40 +216,27 @@ spec:
                 type: integer
               hibernate:
                 default: false
-                description: |-
-                  Stops all members, the leader last, and keeps their PVCs. Set it back to false to start them again.
-                  Defaults to false.
-                  This is a full shutdown, not a rolling update.
+                description: Stops all members, the leader last, and keeps their PVCs. Set it back to false to start them again. Defaults to false. This is a full shutdown, not a rolling update.
                 type: boolean
               image:
-                description: |-
-                  Container image of the members. Defaults to the operator's server image at the time the cluster was
-                  created (`status.image`), so upgrading the operator does not restart members. Changing it triggers a
-                  rolling update.
+                description: Container image of the members. Defaults to the operator's server image at the time the cluster was created (`status.image`), so upgrading the operator does not restart members. Changing it triggers a rolling update.
                 maxLength: 512
                 minLength: 1
                 nullable: true
                 type: string
               membership:
                 default: Managed
-                description: |-
-                  Who may add, remove, promote and update members. `Managed` (default) allows only the operator, which
-                  is required for a `Lossless` recovery verdict. `Open` allows any client, as etcd does; the operator
-                  leaves members it did not create alone. Changing it triggers a rolling update.
+                description: Who may add, remove, promote and update members. `Managed` (default) allows only the operator, which is required for a `Lossless` recovery verdict. `Open` allows any client, as etcd does; the operator leaves members it did not create alone. Changing it triggers a rolling update.
                 enum:
                 - Managed
                 - Open
                 type: string
               paused:
                 default: false
-                description: |-
-                  Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not
-                  restart Pods.
+                description: Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               pod:
-                description: |-
-                  Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing it
-                  triggers a rolling update.
+                description: Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing it triggers a rolling update.
                 properties:
                   affinity:
                     description: Scheduling affinity of the Pods. Changing it triggers a rolling update.
@@ -788,15 +749,11 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: |-
-                      Extra Pod annotations. The operator's annotations take precedence. Changing it triggers a rolling
-                      update.
+                    description: Extra Pod annotations. The operator's annotations take precedence. Changing it triggers a rolling update.
                     maxProperties: 32
                     type: object
                   env:
-                    description: |-
-                      Extra environment variables for the server. Variables for flags that the operator sets, such as
-                      `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
+                    description: Extra environment variables for the server. Variables for flags that the operator sets, such as `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
                     items:
                       description: EnvVar represents an environment variable present in a Container.
                       properties:
@@ -945,9 +902,7 @@ spec:
                     - message: 'spec.pod.env sets KVORUM_MANAGED_MEMBERSHIP: remove it and set spec.membership instead'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_MANAGED_MEMBERSHIP'')'
                   extraArgs:
-                    description: |-
-                      Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or
-                      data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
+                    description: Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -995,9 +950,7 @@ spec:
                     nullable: true
                     type: string
                   resources:
-                    description: |-
-                      CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because
-                      unquoted fractions are rejected. Changing it triggers a rolling update.
+                    description: CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because unquoted fractions are rejected. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       claims:
@@ -1066,9 +1019,7 @@ spec:
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: |-
-                      How to spread the Pods. Defaults to a best-effort spread across nodes. Changing it triggers a rolling
-                      update.
+                    description: How to spread the Pods. Defaults to a best-effort spread across nodes. Changing it triggers a rolling update.
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -1144,8 +1095,7 @@ spec:
                           description: |-
                             WhenUnsatisfiable indicates how to deal with a pod if it doesn't satisfy the spread constraint. - DoNotSchedule (default) tells the scheduler not to schedule it. - ScheduleAnyway tells the scheduler to schedule the pod in any location,
                               but giving higher precedence to topologies that would help reduce the
-                              skew.
-                            A constraint is considered "Unsatisfiable" for an incoming pod if and only if every possible node assignment for that pod would violate "MaxSkew" on some topology. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 3/1/1: | zone1 | zone2 | zone3 | | P P P |   P   |   P   | If WhenUnsatisfiable is set to DoNotSchedule, incoming pod can only be scheduled to zone2(zone3) to become 3/2/1(3/1/2) as ActualSkew(2-1) on zone2(zone3) satisfies MaxSkew(1). In other words, the cluster can still be imbalanced, but scheduler won't make it *more* imbalanced. It's a required field.
+                              skew. A constraint is considered "Unsatisfiable" for an incoming pod if and only if every possible node assignment for that pod would violate "MaxSkew" on some topology. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 3/1/1: | zone1 | zone2 | zone3 | | P P P |   P   |   P   | If WhenUnsatisfiable is set to DoNotSchedule, incoming pod can only be scheduled to zone2(zone3) to become 3/2/1(3/1/2) as ActualSkew(2-1) on zone2(zone3) satisfies MaxSkew(1). In other words, the cluster can still be imbalanced, but scheduler won't make it *more* imbalanced. It's a required field.
                           type: string
                       required:
                       - maxSkew
@@ -1160,51 +1110,38 @@ spec:
                   detectionWindowSeconds: 10
                   maxAutomaticPerHour: 1
                   policy: Automatic
-                description: |-
-                  Disaster recovery after permanent quorum loss. The operator rebuilds the cluster from one surviving
-                  member. It waits for unreachable members that could still restore quorum.
+                description: Disaster recovery after permanent quorum loss. The operator rebuilds the cluster from one surviving member. It waits for unreachable members that could still restore quorum.
                 properties:
                   detectionWindowSeconds:
                     default: 10
-                    description: |-
-                      Seconds without quorum before the operator evaluates recovery. Defaults to 10. Changing it does not
-                      restart Pods.
+                    description: Seconds without quorum before the operator evaluates recovery. Defaults to 10. Changing it does not restart Pods.
                     format: int32
                     maximum: 86400.0
                     minimum: 1.0
                     type: integer
                   maxAutomaticPerHour:
                     default: 1
-                    description: |-
-                      Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with
-                      `Confirm`. Defaults to 1. Changing it does not restart Pods.
+                    description: Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with `Confirm`. Defaults to 1. Changing it does not restart Pods.
                     format: int32
                     maximum: 16.0
                     minimum: 0.0
                     type: integer
                   policy:
                     default: Automatic
-                    description: |-
-                      `Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise
-                      behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to
-                      `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.
+                    description: '`Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.'
                     enum:
                     - Automatic
                     - Confirm
                     - Manual
                     type: string
                   source:
-                    description: |-
-                      Member to rebuild the cluster from. Its log must contain every entry that the other survivors know is
-                      committed. Defaults to the survivor with the longest log. Changing it does not restart Pods.
+                    description: Member to rebuild the cluster from. Its log must contain every entry that the other survivors know is committed. Defaults to the survivor with the longest log. Changing it does not restart Pods.
                     maxLength: 63
                     minLength: 1
                     nullable: true
                     type: string
                   treatAsLost:
-                    description: |-
-                      Names of unreachable members that you know will not return. Recovery stops them if possible and keeps
-                      their PVCs. Empty by default. Changing it does not trigger a rolling update.
+                    description: Names of unreachable members that you know will not return. Recovery stops them if possible and keeps their PVCs. Empty by default. Changing it does not trigger a rolling update.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -1223,9 +1160,7 @@ spec:
                   maxPerHour: 3
                   onDrain: Wait
                   unhealthyAfterSeconds: 300
-                description: |-
-                  Automatic replacement of failed members. The new member gets a new name and PVC. The old PVC is
-                  quarantined (see `storage.retention.quarantineHours`).
+                description: Automatic replacement of failed members. The new member gets a new name and PVC. The old PVC is quarantined (see `storage.retention.quarantineHours`).
                 properties:
                   enabled:
                     default: true
@@ -1233,28 +1168,21 @@ spec:
                     type: boolean
                   maxPerHour:
                     default: 3
-                    description: |-
-                      Maximum number of replacements in any hour, to contain a recurring fault. Learners are counted
-                      separately. Defaults to 3. Changing it does not restart Pods.
+                    description: Maximum number of replacements in any hour, to contain a recurring fault. Learners are counted separately. Defaults to 3. Changing it does not restart Pods.
                     format: int32
                     maximum: 16.0
                     minimum: 1.0
                     type: integer
                   onDrain:
                     default: Wait
-                    description: |-
-                      What to do when a member with a node-local volume is drained. `Wait` (default) waits for the node,
-                      unless the member is a learner. `Migrate` replaces the member on another node. Cordoning alone moves
-                      no member. Changing it does not restart Pods.
+                    description: What to do when a member with a node-local volume is drained. `Wait` (default) waits for the node, unless the member is a learner. `Migrate` replaces the member on another node. Cordoning alone moves no member. Changing it does not restart Pods.
                     enum:
                     - Wait
                     - Migrate
                     type: string
                   unhealthyAfterSeconds:
                     default: 300
-                    description: |-
-                      Seconds without contact with the leader before a member counts as failed. A member with a missing or
-                      corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
+                    description: Seconds without contact with the leader before a member counts as failed. A member with a missing or corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
                     format: int32
                     maximum: 86400.0
                     minimum: 10.0
@@ -1262,19 +1190,14 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: |-
-                  Number of voting members. Prefer an odd number: four members tolerate no more failures than three.
-                  Defaults to 3. Changing it adds or removes members one at a time, without a rolling update.
+                description: 'Number of voting members. Prefer an odd number: four members tolerate no more failures than three. Defaults to 3. Changing it adds or removes members one at a time, without a rolling update.'
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
                 type: integer
               snapshotCount:
                 default: 10000
-                description: |-
-                  Number of applied entries after which a member takes a snapshot and truncates its Raft log. Lower
-                  values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling
-                  update.
+                description: Number of applied entries after which a member takes a snapshot and truncates its Raft log. Lower values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling update.
                 format: int64
                 maximum: 100000000.0
                 minimum: 1.0
@@ -1290,9 +1213,7 @@ spec:
                 description: Persistent storage. Each member has one PVC.
                 properties:
                   className:
-                    description: |-
-                      StorageClass of the PVCs. Defaults to the Kubernetes default class. Setting another class replaces the
-                      members one at a time, instead of a rolling update. Unsetting it affects only new members.
+                    description: StorageClass of the PVCs. Defaults to the Kubernetes default class. Setting another class replaces the members one at a time, instead of a rolling update. Unsetting it affects only new members.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1307,36 +1228,28 @@ spec:
                     properties:
                       onDelete:
                         default: Retain
-                        description: |-
-                          What happens to the PVCs when you delete the cluster. `Retain` (default) keeps them, and a new cluster
-                          with the same name adopts them. `Delete` deletes them. Changing it does not restart Pods.
+                        description: What happens to the PVCs when you delete the cluster. `Retain` (default) keeps them, and a new cluster with the same name adopts them. `Delete` deletes them. Changing it does not restart Pods.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       onScaleIn:
                         default: Retain
-                        description: |-
-                          What happens to a member's PVC on scale-in. `Retain` (default) keeps it but never reuses it. `Delete`
-                          deletes it. Changing it does not restart Pods.
+                        description: What happens to a member's PVC on scale-in. `Retain` (default) keeps it but never reuses it. `Delete` deletes it. Changing it does not restart Pods.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       quarantineHours:
                         default: 168
-                        description: |-
-                          Hours to keep the PVC of a replaced or migrated member (see `status.quarantined`). None is deleted
-                          while a member is unhealthy. Defaults to 168 (7 days). Changing it does not restart Pods.
+                        description: Hours to keep the PVC of a replaced or migrated member (see `status.quarantined`). None is deleted while a member is unhealthy. Defaults to 168 (7 days). Changing it does not restart Pods.
                         format: int32
                         maximum: 8760.0
                         minimum: 1.0
                         type: integer
                       quarantineMax:
                         default: 8
-                        description: |-
-                          Maximum number of quarantined PVCs. The oldest is deleted first. Defaults to 8. Changing it does not
-                          restart Pods.
+                        description: Maximum number of quarantined PVCs. The oldest is deleted first. Defaults to 8. Changing it does not restart Pods.
                         format: int32
                         maximum: 32.0
                         minimum: 1.0
@@ -1344,11 +1257,7 @@ spec:
                     type: object
                   size:
                     default: 5Gi
-                    description: |-
-                      Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least
-                      `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise
-                      applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which
-                      raises the space quota.
+                    description: Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which raises the space quota.
                     maxLength: 20
                     minLength: 1
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
@@ -1367,31 +1276,21 @@ spec:
                 properties:
                   electionTimeoutMs:
                     default: 1000
-                    description: |-
-                      Time without a heartbeat before a follower starts an election, in milliseconds. Use about ten times
-                      the round-trip time, and at least five heartbeat intervals. Defaults to 1000. Changing it triggers a
-                      rolling update.
+                    description: Time without a heartbeat before a follower starts an election, in milliseconds. Use about ten times the round-trip time, and at least five heartbeat intervals. Defaults to 1000. Changing it triggers a rolling update.
                     format: int32
                     maximum: 50000.0
                     minimum: 5.0
                     type: integer
                   heartbeatIntervalMs:
                     default: 100
-                    description: |-
-                      Interval between leader heartbeats, in milliseconds. Use about the longest round-trip time between
-                      members. Defaults to 100. Changing it triggers a rolling update.
+                    description: Interval between leader heartbeats, in milliseconds. Use about the longest round-trip time between members. Defaults to 100. Changing it triggers a rolling update.
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
                   mode:
                     default: Fixed
-                    description: |-
-                      `Fixed` (default) uses `heartbeatIntervalMs` and `electionTimeoutMs`. `Auto` starts with them, then
-                      adjusts them if they are too short for the measured round-trip time or twice as long as needed.
-                      Adjustments happen at most once a day, require all members to be healthy, and never go below 100 and
-                      1000 ms. They appear in `status.timing` and override the spec until you return to `Fixed`. A rolling
-                      update follows only if the effective values change.
+                    description: '`Fixed` (default) uses `heartbeatIntervalMs` and `electionTimeoutMs`. `Auto` starts with them, then adjusts them if they are too short for the measured round-trip time or twice as long as needed. Adjustments happen at most once a day, require all members to be healthy, and never go below 100 and 1000 ms. They appear in `status.timing` and override the spec until you return to `Fixed`. A rolling update follows only if the effective values change.'
                     enum:
                     - Fixed
                     - Auto
@@ -1445,13 +1344,7 @@ spec:
                       - Unknown
                       type: string
                     type:
-                      description: |-
-                        `Ready` (healthy and matching the spec), `Available` (a quorum is serving), `Progressing` (an
-                        operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator
-                        did not create), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is
-                        left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is
-                        too short for the network), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the
-                        desired feature level). Later releases may add types.
+                      description: '`Ready` (healthy and matching the spec), `Available` (a quorum is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator did not create), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature level). Later releases may add types.'
                       maxLength: 316
                       minLength: 1
                       type: string
@@ -1485,9 +1378,7 @@ spec:
                 properties:
                   attempt:
                     default: 0
-                    description: |-
-                      Bootstrap attempt number. With operator-managed discovery, losing a volume during bootstrap starts a
-                      new attempt with a new token.
+                    description: Bootstrap attempt number. With operator-managed discovery, losing a volume during bootstrap starts a new attempt with a new token.
                     format: int32
                     maximum: 2147483647.0
                     minimum: -2147483648.0
@@ -1594,9 +1485,7 @@ spec:
                       nullable: true
                       type: string
                     health:
-                      description: |-
-                        `Healthy`: serving and in contact with a quorum. `Unhealthy`: reports that it cannot serve, or is
-                        known to be down. `Unknown`: not responding.
+                      description: '`Healthy`: serving and in contact with a quorum. `Unhealthy`: reports that it cannot serve, or is known to be down. `Unknown`: not responding.'
                       enum:
                       - Healthy
                       - Unhealthy
@@ -1643,9 +1532,7 @@ spec:
                       nullable: true
                       type: string
                     unreachableSince:
-                      description: |-
-                        When the leader lost contact with the member. Absent if there is no leader, or if the member is
-                        waiting for a node or crash-looping with settings that no healthy member uses.
+                      description: When the leader lost contact with the member. Absent if there is no leader, or if the member is waiting for a node or crash-looping with settings that no healthy member uses.
                       format: date-time
                       nullable: true
                       type: string
@@ -1682,9 +1569,7 @@ spec:
                 nullable: true
                 properties:
                   kind:
-                    description: |-
-                      Type of operation. `Form` is bootstrap, `Roll` is a rolling update, `Restore` recreates a member's
-                      Pod, `Maintain` updates owned resources, and `Recover` is disaster recovery.
+                    description: Type of operation. `Form` is bootstrap, `Roll` is a rolling update, `Restore` recreates a member's Pod, `Maintain` updates owned resources, and `Recover` is disaster recovery.
                     enum:
                     - Form
                     - ScaleOut

@@ -29,7 +29,8 @@ pub fn crds_yaml() -> Result<String, serde_yaml::Error> {
 fn patch_schema(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     let versions = crd.spec.versions.iter_mut();
     for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
-        bound_int32(root);
+        visit(root, bound_int32);
+        visit(root, join_lines);
         super::admission::add_rules(root);
         if let Some(status) = root.properties.as_mut().and_then(|fields| fields.get_mut("status")) {
             // Tools that wait for a rollout treat a resource without a status as finished.
@@ -47,8 +48,27 @@ fn bound_int32(schema: &mut JSONSchemaProps) {
         schema.minimum.get_or_insert(i32::MIN.into());
         schema.maximum.get_or_insert(i32::MAX.into());
     }
-    schema.properties.iter_mut().flat_map(|fields| fields.values_mut()).for_each(bound_int32);
+}
+
+/// Removes the line breaks of doc comments, because `kubectl explain` wraps the text again. Paragraphs and list
+/// items keep theirs.
+fn join_lines(schema: &mut JSONSchemaProps) {
+    let Some(text) = &mut schema.description else { return };
+    let breaks: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    for at in breaks {
+        if !text[..at].ends_with('\n') && !text[at + 1..].starts_with(['\n', ' ', '-', '*']) {
+            text.replace_range(at..=at, " ");
+        }
+    }
+}
+
+/// Applies `change` to `schema` and to all fields and list items below it.
+fn visit(schema: &mut JSONSchemaProps, change: fn(&mut JSONSchemaProps)) {
+    change(schema);
+    for field in schema.properties.iter_mut().flat_map(|fields| fields.values_mut()) {
+        visit(field, change);
+    }
     if let Some(JSONSchemaPropsOrArray::Schema(item)) = &mut schema.items {
-        bound_int32(item);
+        visit(item, change);
     }
 }
