@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use kvorum::api::{ConditionStatus, ConditionType};
+use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
+use kvorum::proto::etcdserverpb as pb;
 
 use crate::common::address::Address;
 use crate::common::bench::{Turn, our_story};
@@ -177,5 +178,28 @@ fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
         })
         .await;
         local.end(bench, load).await;
+    });
+}
+
+#[test]
+fn the_corrupt_alarm_is_reported_until_it_is_disarmed() {
+    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+        let mut local = Local::born(bench, "{replicas: 1}").await;
+        let url = local.client_url(0);
+        let mut client = pb::maintenance_client::MaintenanceClient::connect(url.clone()).await.unwrap();
+        let alarm = pb::AlarmRequest {
+            action: pb::alarm_request::AlarmAction::Activate.into(),
+            member_id: local.client(&[0]).status().await.unwrap().leader,
+            alarm: pb::AlarmType::Corrupt.into(),
+        };
+        client.alarm(alarm).await.unwrap();
+        local
+            .condition_becomes(ConditionType::Degraded, ConditionStatus::True, ConditionReason::CorruptAlarm)
+            .await;
+        assert!(!is_ready(&local.status().unwrap()));
+
+        etcdctl(&url, &["alarm", "disarm"]).unwrap();
+        local.ready().await;
+        local.stop().await;
     });
 }
