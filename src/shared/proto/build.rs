@@ -1,12 +1,29 @@
-//! Compiles our .proto files with protox (pure Rust), so no protoc is needed.
+//! Compiles the .proto files with protox, so no protoc is needed.
 
-use std::io::Result;
-use std::path::Path;
+use std::io::{Error, Result};
+use std::path::PathBuf;
+
+const FILES: [&str; 6] =
+    ["rpc.proto", "auth_service.proto", "lock.proto", "election.proto", "command.proto", "health.proto"];
+
+/// Messages that hold a password, a hash or a token. `lib.rs` implements `Debug` for them without their fields.
+const SECRET_MESSAGES: [&str; 5] = [
+    ".authpb.User",
+    ".etcdserverpb.AuthenticateRequest",
+    ".etcdserverpb.AuthenticateResponse",
+    ".etcdserverpb.AuthUserAddRequest",
+    ".etcdserverpb.AuthUserChangePasswordRequest",
+];
 
 fn main() -> Result<()> {
-    let folder = Path::new(".");
-    println!("cargo:rerun-if-changed={}", folder.display());
-    let descriptors = protox::compile(["rpc.proto", "command.proto", "health.proto"], [folder])
-        .map_err(std::io::Error::other)?;
-    tonic_prost_build::configure().bytes(".").compile_fds(descriptors)
+    println!("cargo:rerun-if-changed=.");
+    let mut compiler = protox::Compiler::new(["."]).map_err(Error::other)?;
+    compiler.include_imports(true).include_source_info(true).open_files(FILES).map_err(Error::other)?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        .skip_debug(SECRET_MESSAGES)
+        .compile_fds(compiler.file_descriptor_set())?;
+    let out_dir = PathBuf::from(std::env::var("OUT_DIR").map_err(Error::other)?);
+    let descriptors = compiler.include_source_info(false).encode_file_descriptor_set();
+    std::fs::write(out_dir.join("descriptors.bin"), descriptors)
 }
