@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
-use kvorum_core::types::MemberId;
-use kvorum_state::apply::{Command, Envelope, ProposalId};
+use kvorum_core::types::{LeaseId, MemberId};
+use kvorum_state::apply::{Checkpoint, Command};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::change::{self, Condition};
 use super::error::{Error, Fault};
+use super::lease::TimeToLive;
 use super::peers::PeerState;
 use super::proposals::Proposed;
 use super::shared::Shared;
 use super::status::Status;
-use super::{codec, feature_level, found, position, transfer, transport};
+use super::{feature_level, found, position, transfer, transport};
 
 /// etcd's gate: no new proposals while so many committed entries are not applied yet.
 const BACKLOG_MAX: u64 = 5000;
@@ -47,18 +48,44 @@ impl Handle {
     /// was applied and refused; after the others but [`Error::Stopped`] it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
         let shared = &*self.shared;
-        feature_level::require(shared, command.name(), command.feature_level())?;
+        if command.feature_level() > shared.state.feature_level() {
+            // A new or restarted cluster may be about to reach the level.
+            Box::pin(feature_level::wait_until_settled(shared)).await;
+            feature_level::require(shared, command.name(), command.feature_level())?;
+        }
         shared.retention.admit(&command)?;
         if shared.committed() > shared.applied.index() + BACKLOG_MAX {
             return Err(Error::TooManyRequests);
         }
-        let sequence = shared.proposals.next_sequence();
-        let envelope = Envelope { id: ProposalId { origin: shared.me, sequence }, command }.encode();
-        if envelope.len() > shared.max_request_bytes {
-            return Err(Error::TooLarge);
-        }
-        let answer = shared.proposals.add(sequence, codec::proposal(&envelope));
-        answer.await.unwrap_or(Err(Error::Stopped))
+        shared.propose(command, shared.max_request_bytes).await
+    }
+
+    /// Renews a lease at the leader. Returns its TTL in seconds, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`], [`Error::Timeout`] or [`Error::Stopped`].
+    pub fn renew_lease(&self, id: LeaseId) -> impl Future<Output = Result<Option<i64>, Error>> + use<> {
+        let response = self.shared.lease_batches.query(id, true);
+        async { Ok(response.await?.map(|ttl| ttl.granted)) }
+    }
+
+    /// Reads a lease's TTL from the leader. Returns `None` if the lease does not exist.
+    ///
+    /// # Errors
+    /// As [`Handle::renew_lease`].
+    pub async fn lease_time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
+        self.shared.lease_batches.query(id, false).await
+    }
+
+    /// Returns a consistent view of the state that this member has applied.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`].
+    pub async fn checkpoint(&self) -> Result<Checkpoint, Error> {
+        let raft = self.shared.raft()?;
+        let checkpoint =
+            raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.checkpoint())));
+        checkpoint.await.ok().flatten().ok_or(Error::Stopped)
     }
 
     /// Resolves when this member has applied all that was committed anywhere when it was called.

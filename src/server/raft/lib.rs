@@ -52,6 +52,7 @@ mod found;
 mod handle;
 mod heartbeat;
 mod leadership;
+mod lease;
 mod level_store;
 mod log_store;
 mod peers;
@@ -79,6 +80,7 @@ pub use self::error::{Error, Fault, StartError};
 #[doc(hidden)]
 pub use self::format::find_newer_format;
 pub use self::handle::Handle;
+pub use self::lease::TimeToLive;
 pub use self::level_store::FeatureLevels;
 pub use self::peers::PeerState;
 pub use self::position::inspect;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kvorum_core::clock::WallClock;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId, Revision};
-use kvorum_state::apply;
+use kvorum_state::apply::{self, Command, Envelope, ProposalId};
 use kvorum_state::mvcc::Event;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::Wal;
@@ -19,7 +19,6 @@ use tokio::sync::{Mutex, Notify, SetOnce, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Timing;
 use super::applied::Applied;
 use super::election::ElectionTimer;
 use super::error::{Error, Fault};
@@ -29,12 +28,13 @@ use super::leadership::{Led, Promise};
 use super::level_store::LevelStore;
 use super::log_store::CommittedHint;
 use super::peers::Peers;
-use super::proposals::Proposals;
+use super::proposals::{Proposals, Proposed};
 use super::read_index::Reads;
 use super::retention::Retention;
 use super::status::{LeaderClock, Status};
 use super::transport::Names;
 use super::types::{Raft, StoredMembership, client_index};
+use super::{Timing, codec, lease};
 
 /// Told of every applied change, mostly on the Raft thread: it must be cheap and never wait.
 pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;
@@ -63,6 +63,8 @@ pub(super) struct Shared {
     pub applied: Applied,
     pub proposals: Proposals,
     pub reads: Reads,
+    pub lease_batches: lease::Batches,
+    pub lease_timers: lease::Timers,
     pub promise: Promise,
     pub election_timer: ElectionTimer,
     pub retention: Retention,
@@ -97,6 +99,18 @@ impl Shared {
     /// The consensus engine; absent only while it is being started.
     pub(super) fn raft(&self) -> Result<&Raft, Error> {
         self.raft.get().ok_or(Error::Stopped)
+    }
+
+    /// Proposes a command of at most `bytes_max` and waits until this member has applied it.
+    pub(super) async fn propose(&self, command: Command, bytes_max: usize) -> Result<Proposed, Error> {
+        let sequence = self.proposals.next_sequence();
+        let envelope = Envelope { id: ProposalId { origin: self.me, sequence }, command }.encode();
+        if envelope.len() > bytes_max {
+            return Err(Error::TooLarge);
+        }
+        let response = self.proposals.add(sequence, codec::proposal(&envelope));
+        drop(envelope);
+        response.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// How long a request may take: etcd's rule, disk and network within 5 s, and two elections.

@@ -30,8 +30,8 @@ use super::timing::Timing;
 use super::transport::{Names, Network};
 use super::types::{Raft, client_index};
 use super::{
-    admit, codec, courier, election, failover, feature_level, format, heartbeat, read_index, retention,
-    salvage, status, submit,
+    admit, codec, courier, election, failover, feature_level, format, heartbeat, lease, read_index,
+    retention, salvage, status, submit,
 };
 
 /// Everything a member's Raft stands on.
@@ -140,6 +140,9 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     shared.spawn(submit::run(Arc::clone(&shared)));
     shared.spawn(read_index::run(Arc::clone(&shared)));
     courier::ring_for_readers(&shared, callers.runtime.as_ref());
+    callers.runtime.as_ref().unwrap_or(&shared.runtime).spawn(lease::send_batches(Arc::clone(&shared)));
+    shared.spawn(lease::expire_leases(Arc::clone(&shared)));
+    shared.spawn(lease::commit_ticks(Arc::clone(&shared)));
     shared.spawn(failover::run(Arc::clone(&shared)));
     shared.spawn(admit::run(Arc::clone(&shared)));
     shared.spawn(feature_level::run(Arc::clone(&shared)));
@@ -168,6 +171,8 @@ fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -
         metrics: start.metrics.clone(),
         applied: Applied::new(courier.clone()),
         proposals: Proposals::new(courier.clone()),
+        lease_batches: lease::Batches::new(),
+        lease_timers: Default::default(),
         reads: Default::default(),
         promise: log.promise(),
         election_timer: log.election_timer(),

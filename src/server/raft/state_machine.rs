@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Term};
-use kvorum_state::apply::{Applier, Envelope, Outcome, Rejection};
+use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, Rejection};
 use kvorum_storage::checkpoint::CheckpointFile;
 use kvorum_storage::{Checkpoints, wal};
 use kvorum_telemetry::metrics::Timings;
@@ -26,6 +26,7 @@ use super::checkpoint::{self, Builder, Latest, SnapshotData, Writing};
 use super::codec;
 use super::error::Error;
 use super::format::restore_error;
+use super::lease;
 use super::proposals::{Answer, Proposed};
 use super::shared::{OnApplied, Shared};
 use super::types::{
@@ -74,7 +75,7 @@ impl Worker {
         self.apply_seconds.observe(what, applied.outcome.is_ok(), took);
         self.shared.metrics.server.worked(what, took);
         (self.on_applied)(applied.revision, &applied.events);
-        applied.outcome
+        applied.outcome.inspect(|outcome| lease::observe(&self.shared, outcome))
     }
 }
 
@@ -138,6 +139,10 @@ impl StateMachine {
     /// The last entry that is applied.
     pub(super) fn last(&self) -> Option<LogId> {
         self.last
+    }
+
+    pub(super) fn checkpoint(&self) -> Option<Checkpoint> {
+        self.worker.as_ref().map(|worker| worker.applier.checkpoint())
     }
 
     fn worker(&mut self) -> io::Result<&mut Worker> {
@@ -311,7 +316,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Builder {
             checkpoints: self.checkpoints.clone(),
             latest: self.latest.clone(),
-            frozen: self.worker.as_ref().map(|worker| worker.applier.checkpoint()),
+            frozen: self.checkpoint(),
             size_bytes: self.shared.state.store().size_in_bytes(),
             last: self.last,
             membership: self.membership.clone(),

@@ -1,8 +1,9 @@
 //! The replicated state machine. [`apply`] runs committed commands against the [`mvcc`] store, and [`watch`]
 //! delivers the resulting events.
 //!
-//! The three modules share a crate because their unit tests rely on the small `cfg!(test)` sizes in `mvcc`.
+//! The modules share a crate because their unit tests rely on the small `cfg!(test)` sizes in `mvcc`.
 
 pub mod mvcc;
+pub mod lease;
 pub mod apply;
 pub mod watch;

@@ -13,10 +13,12 @@ use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
+use prost::Message;
 
 use super::frame::{Frame, put_frame};
 use crate::codec::{self, bad, get_u8, get_u32, get_u64};
 use crate::failover::Leadership;
+use crate::lease::{LeaseReply, LeaseRequest};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Which link a connection is.
@@ -75,6 +77,7 @@ pub(crate) enum Request {
     Change(Bytes),
     /// Has your link to this leader broken, too?
     Lost(Leadership),
+    Lease(LeaseRequest),
     Ping,
     /// A request of this kind, from a later release.
     Unknown(u8),
@@ -87,6 +90,7 @@ pub(crate) enum Reply {
     /// Whether the target took the leadership on.
     Transfer(bool),
     Follows(bool),
+    Lease(LeaseReply),
     /// A client index; none when the one asked cannot say (it does not lead).
     ReadIndex(Option<u64>),
     Change(Bytes),
@@ -121,6 +125,7 @@ mod kind {
     pub(super) const LOST: u8 = 19;
     pub(super) const FOLLOWS: u8 = 22;
     pub(super) const UNSUPPORTED: u8 = 23;
+    pub(super) const LEASE: u8 = 24;
     pub(super) const PROPOSE: u8 = 20;
     pub(super) const REFUSED: u8 = 21;
     pub(super) const SNAPSHOT_HEAD: u8 = 30;
@@ -238,6 +243,9 @@ impl Request {
                 body.put_u64_le(lost.leader.0);
                 body.put_u64_le(lost.term);
             }),
+            Self::Lease(request) => {
+                put_frame(to, kind::LEASE, id, |body| body.put_slice(&request.encode_to_vec()))
+            }
             Self::Ping => put_frame(to, kind::PING, id, |_| {}),
             Self::Unknown(kind) => put_frame(to, *kind, id, |_| {}),
         }
@@ -257,6 +265,7 @@ impl Request {
             kind::FOLLOWS => Self::Follows(get_u64(body)?),
             kind::CHANGE => Self::Change(frame.body),
             kind::LOST => Self::Lost(Leadership { leader: MemberId(get_u64(body)?), term: get_u64(body)? }),
+            kind::LEASE => Self::Lease(LeaseRequest::decode(body)?),
             kind::PING => Self::Ping,
             other => Self::Unknown(other),
         })
@@ -283,6 +292,9 @@ impl Reply {
                 body.put_u8(u8::from(*yes));
                 codec::put_optional_position(body, last.as_ref());
             }),
+            Self::Lease(reply) => {
+                put_frame(to, kind::LEASE, id, |body| body.put_slice(&reply.encode_to_vec()))
+            }
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
             Self::Snapshot(vote) => put_frame(to, kind::SNAPSHOT, id, |body| codec::put_vote(body, vote)),
             Self::Stopped => put_frame(to, kind::STOPPED, id, |_| {}),
@@ -306,6 +318,7 @@ impl Reply {
             kind::FOLLOWS => Self::Follows(get_u8(body)? != 0),
             kind::CHANGE => Self::Change(frame.body),
             kind::LOST => Self::Lost { yes: get_u8(body)? != 0, last: codec::get_optional_position(body)? },
+            kind::LEASE => Self::Lease(LeaseReply::decode(body)?),
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),
             kind::STOPPED => Self::Stopped,

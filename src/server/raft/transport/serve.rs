@@ -23,7 +23,7 @@ use super::{PREFACE, snapshot};
 use crate::codec::{self, bad};
 use crate::shared::Shared;
 use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
-use crate::{change, divergence, failover, feature_level, found, leadership, read_index};
+use crate::{change, divergence, failover, feature_level, found, leadership, lease, read_index};
 
 /// Control requests that one peer may have under way here.
 const REQUESTS_MAX: usize = 256;
@@ -239,6 +239,7 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
         Request::Follows(term) => leadership::for_peer(shared, from, term),
         Request::Change(change) => Reply::Change(change::for_peer(shared, &change).await),
         Request::Lost(lost) => failover::for_peer(shared, lost).await,
+        Request::Lease(request) => Reply::Lease(lease::serve(shared, request).await),
         Request::Ping => Reply::Pong(shared.wall_clock.micros()),
         Request::Unknown(_) => Reply::Unsupported,
     })

@@ -15,7 +15,8 @@ use super::command::{Command, Envelope};
 use super::outcome::{Outcome, Rejection};
 use super::proposals::Proposals;
 use super::state::{Cluster, State};
-use crate::mvcc::{Event, IsAwaited, Leases, WriteTxn};
+use crate::lease::{LeaseCommand, TTL_MAX};
+use crate::mvcc::{Event, IsAwaited, SOON_DONE_KEYS, WriteTxn};
 
 /// What applying one entry came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,15 +32,6 @@ pub struct Applied {
 pub struct Applier {
     state: State,
     proposals: Proposals,
-}
-
-/// No lease exists yet.
-struct NoLeases;
-
-impl Leases for NoLeases {
-    fn is_known(&self, _: LeaseId) -> bool {
-        false
-    }
 }
 
 impl Default for Applier {
@@ -64,6 +56,9 @@ impl Applier {
         match command {
             Command::DeleteRange(op) => self.state.store().is_long_delete(op),
             Command::Txn(op) => self.state.store().is_long_txn(op),
+            Command::Lease(LeaseCommand::Revoke(id) | LeaseCommand::Expire { id, .. }) => {
+                self.state.leases().get(*id).is_some_and(|lease| lease.keys().len() > SOON_DONE_KEYS)
+            }
             _ => false,
         }
     }
@@ -79,7 +74,7 @@ impl Applier {
     ) -> Applied {
         self.begin(index);
         let result = match self.admit(&envelope) {
-            Ok(()) => self.carry_out(index, envelope.command, is_awaited),
+            Ok(()) => self.execute(index, term, envelope.command, is_awaited),
             Err(rejection) => Err(rejection),
         };
         self.state.set_applied(index, term);
@@ -116,6 +111,7 @@ impl Applier {
             term,
             cluster: self.state.cluster(),
             proposals: self.proposals.clone(),
+            leases: self.state.leases().without_keys(),
             space: self.state.store().freeze(),
         }
     }
@@ -127,6 +123,11 @@ impl Applier {
     pub fn restore(&mut self, from: &mut dyn io::Read) -> Result<(), RestoreError> {
         let restored = Restored::read(from)?;
         self.state.store().install(restored.space);
+        let mut leases = restored.leases;
+        if !leases.is_empty() {
+            self.state.store().visit_leased_keys(|lease, key| leases.attach(lease, key));
+        }
+        *self.state.leases_mut() = leases;
         self.state.set_cluster(restored.cluster);
         self.state.set_applied(restored.index, restored.term);
         self.proposals = restored.proposals;
@@ -153,21 +154,23 @@ impl Applier {
         Ok(())
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         index: LogIndex,
+        term: Term,
         command: Command,
         is_awaited: IsAwaited<'_>,
     ) -> Result<Done, Rejection> {
         match command {
             Command::Put(op) => self.write(|txn| {
-                txn.check_put(&op, &NoLeases)?;
+                txn.check_put(&op, &self.state)?;
                 Ok(Outcome::Put(txn.put(&op)))
             }),
             Command::DeleteRange(op) => {
                 self.write(|txn| Ok(Outcome::DeleteRange(txn.delete(&op, is_awaited))))
             }
-            Command::Txn(op) => self.write(|txn| Ok(Outcome::Txn(txn.txn(&op, &NoLeases, is_awaited)?))),
+            Command::Txn(op) => self.write(|txn| Ok(Outcome::Txn(txn.txn(&op, &self.state, is_awaited)?))),
+            Command::Lease(command) => self.execute_lease(index, term, command),
             Command::Compact { revision, .. } => {
                 let done = self.write(|txn| {
                     txn.compact(revision)?;
@@ -207,6 +210,41 @@ impl Applier {
         }
     }
 
+    fn execute_lease(&self, index: LogIndex, term: Term, command: LeaseCommand) -> Result<Done, Rejection> {
+        let revision = self.state.store().revision();
+        let mut outcome = Outcome::Applied;
+        match command {
+            _ if command.leader_term().is_some_and(|decided_in| decided_in != term) => {}
+            LeaseCommand::Grant { id: LeaseId(0), .. } => return Err(Rejection::LeaseNotFound),
+            LeaseCommand::Grant { ttl, .. } if ttl > TTL_MAX => return Err(Rejection::LeaseTtlTooLarge),
+            LeaseCommand::Grant { id, ttl } => {
+                if self.state.leases().get(id).is_some() {
+                    return Err(Rejection::LeaseExists);
+                }
+                let ttl = ttl.max(1);
+                self.state.leases_mut().grant(id, ttl, index);
+                outcome = Outcome::LeaseGranted { id, ttl, revision };
+            }
+            LeaseCommand::Revoke(id) => return self.revoke(id),
+            LeaseCommand::Expire { id, granted_at, .. } => {
+                if self.state.leases().get(id).is_some_and(|lease| lease.granted_at == granted_at) {
+                    return self.revoke(id);
+                }
+            }
+            LeaseCommand::Renew { ids, .. } => self.state.leases_mut().renew(term, &ids),
+            LeaseCommand::Tick { elapsed, .. } => self.state.leases_mut().tick(term, elapsed),
+        }
+        Ok(Done { outcome, revision, events: Vec::new() })
+    }
+
+    fn revoke(&self, id: LeaseId) -> Result<Done, Rejection> {
+        let lease = self.state.leases_mut().remove(id).ok_or(Rejection::LeaseNotFound)?;
+        self.write(|txn| {
+            txn.delete_keys(lease.keys().iter());
+            Ok(Outcome::LeaseRevoked { id, revision: txn.revision() })
+        })
+    }
+
     /// Runs one write to the key space. An error means that nothing was written.
     fn write(
         &self,
@@ -214,7 +252,13 @@ impl Applier {
     ) -> Result<Done, Rejection> {
         let mut txn = self.state.store().write();
         let outcome = change(&mut txn)?;
+        let changes = txn.take_lease_changes();
         let (revision, events) = txn.commit();
+        for change in changes {
+            let mut leases = self.state.leases_mut();
+            leases.detach(change.from, &change.key);
+            leases.attach(change.to, &change.key);
+        }
         Ok(Done { outcome, revision, events })
     }
 
@@ -253,5 +297,14 @@ struct Done {
 
 /// What the alarm CORRUPT forbids.
 fn touches_keys(command: &Command) -> bool {
-    matches!(command, Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) | Command::Compact { .. })
+    matches!(
+        command,
+        Command::Put(_)
+            | Command::DeleteRange(_)
+            | Command::Txn(_)
+            | Command::Compact { .. }
+            | Command::Lease(
+                LeaseCommand::Grant { .. } | LeaseCommand::Revoke(_) | LeaseCommand::Expire { .. }
+            )
+    )
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! checkpoint = "KVORUMCP", u32 version, section position, section cluster, section proposals,
-//!              section records (any number), section end
+//!              section leases (since version 2), section records (any number), section end
 //! section    = u8 tag, u64 length of content, content, u32 CRC-32C of tag, length and content
 //!
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
@@ -12,11 +12,12 @@
 //!              256 times u64 bits of applied sequences (`apply::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
 //! 5 end        u64 number of records in all, u64 number of their bytes
+//! 6 leases     the lease table (`lease::table`)
 //! ```
 //! Fixed integers are little-endian. Nothing follows the end section.
 //!
 //! The version is the cluster feature level plus 1, so a release refuses the state of a level that it does not
-//! support. Versions 1 and 2 have the same sections.
+//! support.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 
 use super::proposals::{Proposals, Run, WORDS};
 use super::state::Cluster;
+use crate::lease::LeaseTable;
 use crate::mvcc::{Frozen, HashKv, Rebuilt};
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
@@ -42,6 +44,7 @@ enum Tag {
     Proposals = 3,
     Records = 4,
     End = 5,
+    Leases = 6,
 }
 
 impl Tag {
@@ -52,6 +55,7 @@ impl Tag {
             Tag::Proposals => "proposals",
             Tag::Records => "records",
             Tag::End => "end",
+            Tag::Leases => "leases",
         }
     }
 }
@@ -62,6 +66,7 @@ pub struct Checkpoint {
     pub(super) term: Term,
     pub(super) cluster: Arc<Cluster>,
     pub(super) proposals: Proposals,
+    pub(super) leases: LeaseTable,
     pub(super) space: Frozen,
 }
 
@@ -86,6 +91,9 @@ impl Checkpoint {
         write_section(out, Tag::Position, &self.encode_position())?;
         write_section(out, Tag::Cluster, &serde_json::to_vec(&*self.cluster)?)?;
         write_section(out, Tag::Proposals, &encode_proposals(&self.proposals))?;
+        if self.cluster.feature_level > FeatureLevel::BASE {
+            write_section(out, Tag::Leases, &self.leases.encode())?;
+        }
         let (mut records, mut bytes) = (0, 0);
         for (piece, count) in self.space.pieces() {
             write_section(out, Tag::Records, &piece)?;
@@ -182,6 +190,7 @@ pub(super) struct Restored {
     pub(super) term: Term,
     pub(super) cluster: Cluster,
     pub(super) proposals: Proposals,
+    pub(super) leases: LeaseTable,
     pub(super) space: Rebuilt,
 }
 
@@ -194,8 +203,13 @@ impl Restored {
             .map_err(|reason| content(Tag::Position, reason))?;
         let proposals = read_proposals(input.read_section(Tag::Proposals)?)
             .ok_or_else(|| content(Tag::Proposals, "wrong length".into()))?;
+        let mut leases = LeaseTable::default();
+        if cluster.feature_level > FeatureLevel::BASE {
+            leases = LeaseTable::decode(&input.read_section(Tag::Leases)?)
+                .ok_or_else(|| content(Tag::Leases, "invalid lease".into()))?;
+        }
         input.read_records(&mut space)?;
-        Ok(Restored { index, term, cluster, proposals, space })
+        Ok(Restored { index, term, cluster, proposals, leases, space })
     }
 }
 

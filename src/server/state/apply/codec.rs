@@ -3,15 +3,18 @@
 //! Decoding shares the entry's memory: keys and values are cut out of it, not copied. `rpc` turns its clients'
 //! requests into operations by the same functions, after its own checks.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
-use kvorum_core::types::{LeaseId, MemberId, Revision};
+use kvorum_core::types::{LeaseId, LogIndex, MemberId, Revision, Term};
 use kvorum_proto::command::{self as proto, envelope};
 use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 
 use super::command::{Command, DecodeError, Envelope, ProposalId};
+use crate::lease::LeaseCommand;
 use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, RangeOp, Sort, SortTarget, TxnOp,
 };
@@ -91,6 +94,29 @@ fn to_proto(command: &Command) -> envelope::Command {
         Command::SetClusterVersion(version) => envelope::Command::ClusterVersion(version.clone()),
         Command::BumpRevision { by } => envelope::Command::BumpRevision(*by),
         Command::RaiseFeatureLevel(level) => envelope::Command::RaiseFeatureLevel(level.0),
+        Command::Lease(command) => lease_to_proto(command),
+    }
+}
+
+fn lease_to_proto(command: &LeaseCommand) -> envelope::Command {
+    match command {
+        LeaseCommand::Grant { id, ttl } => {
+            envelope::Command::LeaseGrant(pb::LeaseGrantRequest { id: id.0, ttl: *ttl })
+        }
+        LeaseCommand::Revoke(id) => envelope::Command::LeaseRevoke(id.0),
+        LeaseCommand::Expire { term, id, granted_at } => envelope::Command::LeaseExpiry(proto::LeaseExpiry {
+            term: term.0,
+            id: id.0,
+            granted_at: granted_at.0,
+        }),
+        LeaseCommand::Renew { term, ids } => envelope::Command::LeaseRenewal(proto::LeaseRenewal {
+            term: term.0,
+            ids: ids.iter().map(|id| id.0).collect(),
+        }),
+        LeaseCommand::Tick { term, elapsed } => envelope::Command::LeaseTick(proto::LeaseTick {
+            term: term.0,
+            elapsed_millis: elapsed.as_millis().try_into().unwrap_or(u64::MAX),
+        }),
     }
 }
 
@@ -117,6 +143,23 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
             return Err(unknown("feature level", level));
         }
         envelope::Command::RaiseFeatureLevel(level) => Command::RaiseFeatureLevel(FeatureLevel(level)),
+        envelope::Command::LeaseGrant(op) => {
+            Command::Lease(LeaseCommand::Grant { id: LeaseId(op.id), ttl: op.ttl })
+        }
+        envelope::Command::LeaseRevoke(id) => Command::Lease(LeaseCommand::Revoke(LeaseId(id))),
+        envelope::Command::LeaseExpiry(op) => Command::Lease(LeaseCommand::Expire {
+            term: Term(op.term),
+            id: LeaseId(op.id),
+            granted_at: LogIndex(op.granted_at),
+        }),
+        envelope::Command::LeaseRenewal(op) => Command::Lease(LeaseCommand::Renew {
+            term: Term(op.term),
+            ids: op.ids.into_iter().map(LeaseId).collect(),
+        }),
+        envelope::Command::LeaseTick(op) => Command::Lease(LeaseCommand::Tick {
+            term: Term(op.term),
+            elapsed: Duration::from_millis(op.elapsed_millis),
+        }),
     })
 }
 

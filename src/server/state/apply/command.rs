@@ -7,6 +7,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
+use crate::lease::LeaseCommand;
 use crate::mvcc::{DeleteOp, Op, PutOp, TxnOp};
 
 /// Identity of a proposal: who proposed it, and that member's own counter.
@@ -52,6 +53,7 @@ pub enum Command {
     },
     /// Raises the cluster feature level. A lower level changes nothing.
     RaiseFeatureLevel(FeatureLevel),
+    Lease(LeaseCommand),
 }
 
 impl Command {
@@ -67,13 +69,14 @@ impl Command {
             Command::SetClusterVersion(_) => "ClusterVersionSet",
             Command::BumpRevision { .. } => "BumpRevision",
             Command::RaiseFeatureLevel(_) => "RaiseFeatureLevel",
+            Command::Lease(command) => command.name(),
         }
     }
 
-    /// Returns whether the command can store a value, in any branch of a transaction.
+    /// Returns whether the command can store a value or a lease, in any branch of a transaction.
     pub fn may_put(&self) -> bool {
         match self {
-            Command::Put(_) => true,
+            Command::Put(_) | Command::Lease(LeaseCommand::Grant { .. }) => true,
             Command::Txn(op) => txn_puts(op),
             _ => false,
         }
@@ -94,6 +97,7 @@ impl Command {
             | Command::SetClusterVersion(_)
             | Command::BumpRevision { .. } => FeatureLevel::BASE,
             Command::RaiseFeatureLevel(level) => (*level).max(FeatureLevel(1)),
+            Command::Lease(_) => FeatureLevel(1),
         }
     }
 }

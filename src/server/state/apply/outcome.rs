@@ -1,7 +1,7 @@
 //! What applying one command answers.
 
 use kvorum_core::membership::{Alarm, Member};
-use kvorum_core::types::Revision;
+use kvorum_core::types::{LeaseId, Revision};
 
 use crate::mvcc::{self, DeleteResult, PutResult, TxnResult};
 
@@ -22,6 +22,15 @@ pub enum Outcome {
     Members(Vec<Member>),
     /// Nothing to tell but that it was applied.
     Applied,
+    LeaseGranted {
+        id: LeaseId,
+        ttl: i64,
+        revision: Revision,
+    },
+    LeaseRevoked {
+        id: LeaseId,
+        revision: Revision,
+    },
 }
 
 /// Why a command changed nothing. Answered to the client; the same on every member.
@@ -36,6 +45,10 @@ pub enum Rejection {
     KeyNotFound,
     #[error("requested lease not found")]
     LeaseNotFound,
+    #[error("lease already exists")]
+    LeaseExists,
+    #[error("too large lease TTL")]
+    LeaseTtlTooLarge,
     #[error("database space exceeded")]
     NoSpace,
     #[error("corrupt cluster")]

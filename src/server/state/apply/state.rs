@@ -5,11 +5,12 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, Alarms, Members};
-use kvorum_core::types::{LogIndex, Term};
-use parking_lot::Mutex;
+use kvorum_core::types::{LeaseId, LogIndex, Term};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::mvcc::Store;
+use crate::lease::LeaseTable;
+use crate::mvcc::{Leases, Store};
 
 /// The replicated state beside the key space.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,19 +40,34 @@ pub struct State {
 
 struct Shared {
     store: Store,
+    leases: RwLock<LeaseTable>,
     cluster: ArcSwap<Cluster>,
     applied: Mutex<(LogIndex, Term)>,
 }
 
 impl State {
     pub(super) fn new() -> Self {
-        let shared = Shared { store: Store::new(), cluster: ArcSwap::default(), applied: Mutex::default() };
+        let shared = Shared {
+            store: Store::new(),
+            leases: RwLock::default(),
+            cluster: ArcSwap::default(),
+            applied: Mutex::default(),
+        };
         State { shared: Arc::new(shared) }
     }
 
     /// The key space.
     pub fn store(&self) -> &Store {
         &self.shared.store
+    }
+
+    /// Returns the lease table. Writes wait while the guard is held.
+    pub fn leases(&self) -> RwLockReadGuard<'_, LeaseTable> {
+        self.shared.leases.read()
+    }
+
+    pub(super) fn leases_mut(&self) -> RwLockWriteGuard<'_, LeaseTable> {
+        self.shared.leases.write()
     }
 
     pub fn members(&self) -> Arc<Members> {
@@ -88,5 +104,11 @@ impl State {
 
     pub(super) fn set_applied(&self, index: LogIndex, term: Term) {
         *self.shared.applied.lock() = (index, term);
+    }
+}
+
+impl Leases for State {
+    fn is_known(&self, lease: LeaseId) -> bool {
+        self.leases().get(lease).is_some()
     }
 }

@@ -4,7 +4,7 @@ use super::op::{DeleteOp, KeyRange, Op, TxnOp};
 use super::store::Store;
 
 /// A write that looks at more keys than these takes longer than a millisecond or so.
-const SOON_DONE_KEYS: usize = 1000;
+pub(crate) const SOON_DONE_KEYS: usize = 1000;
 
 impl Store {
     /// Whether a delete looks at so many keys that whoever must not be delayed should not wait for it.

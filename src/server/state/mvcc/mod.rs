@@ -22,6 +22,7 @@ mod log;
 mod record;
 mod revision;
 
+pub(crate) use effort::SOON_DONE_KEYS;
 pub use events::History;
 pub(crate) use frozen::{Frozen, Rebuilt};
 pub use hash::HashKv;

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use kvorum_core::types::Revision;
+use kvorum_core::types::{LeaseId, Revision};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use super::compaction::Trim;
@@ -210,6 +210,18 @@ impl Store {
             return None;
         }
         space.find(key, revision).map(|place| space.log.key_value(place.location()))
+    }
+
+    /// Visits every live key that has a lease.
+    pub(crate) fn visit_leased_keys(&self, mut visit: impl FnMut(LeaseId, &[u8])) {
+        let (space, all) = (self.read(), KeyRange::From(Default::default()));
+        let slots = space.index.range(&all, None, &space.log);
+        for place in slots.filter_map(|slot| space.index.seen_at(slot, space.revision, &space.log)) {
+            let fields = space.log.fields(place.location());
+            if fields.lease != LeaseId(0) {
+                visit(fields.lease, fields.key);
+            }
+        }
     }
 
     pub(super) fn read(&self) -> RwLockReadGuard<'_, Space> {

@@ -5,9 +5,11 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use kvorum_core::types::{LeaseId, Revision};
 use parking_lot::RwLockWriteGuard;
 
+use super::effort::SOON_DONE_KEYS;
 use super::key_index::{Place, Version};
 use super::op::{
     DeleteOp, DeleteResult, Event, EventKind, KeyRange, KeyValue, PutOp, PutResult, RangeOp, RangeResult,
@@ -27,6 +29,13 @@ pub trait Leases {
 /// from member to member, and be asked before each part of the answer that costs time and memory.
 pub type IsAwaited<'a> = &'a dyn Fn() -> bool;
 
+/// A key that moves between leases. ID 0 means no lease.
+pub(crate) struct LeaseChange {
+    pub(crate) key: Bytes,
+    pub(crate) from: LeaseId,
+    pub(crate) to: LeaseId,
+}
+
 /// A write in progress. Check everything first: what was written is not taken back.
 pub(crate) struct WriteTxn<'a> {
     space: RwLockWriteGuard<'a, Space>,
@@ -34,12 +43,13 @@ pub(crate) struct WriteTxn<'a> {
     /// Keys that exist with what was written so far.
     key_count: u64,
     events: Vec<Event>,
+    lease_changes: Vec<LeaseChange>,
 }
 
 impl<'a> WriteTxn<'a> {
     pub(super) fn new(space: RwLockWriteGuard<'a, Space>) -> Self {
         let (begin, key_count) = (space.revision, space.key_count);
-        WriteTxn { space, begin, key_count, events: Vec::new() }
+        WriteTxn { space, begin, key_count, events: Vec::new(), lease_changes: Vec::new() }
     }
 
     /// The revision that a read in this transaction sees: the next one as soon as something was written.
@@ -65,6 +75,10 @@ impl<'a> WriteTxn<'a> {
 
     pub(super) fn space(&mut self) -> &mut Space {
         &mut self.space
+    }
+
+    pub(crate) fn take_lease_changes(&mut self) -> Vec<LeaseChange> {
+        std::mem::take(&mut self.lease_changes)
     }
 
     /// Ends the write: the store's revision now, and what changed, in order.
@@ -142,6 +156,18 @@ impl<'a> WriteTxn<'a> {
         }
     }
 
+    /// Deletes the given keys, and lets readers in between batches.
+    pub(crate) fn delete_keys<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) {
+        for (count, key) in (1..).zip(keys) {
+            if let Some(place) = self.space.find(key, self.revision()) {
+                self.delete_at(place);
+            }
+            if count % SOON_DONE_KEYS == 0 {
+                RwLockWriteGuard::bump(&mut self.space);
+            }
+        }
+    }
+
     /// Deletes the key whose last change lies at `place`.
     fn delete_at(&mut self, place: Place) {
         let key = self.space.log.key_value_head(place.location()).key;
@@ -175,6 +201,10 @@ impl<'a> WriteTxn<'a> {
         let space = &mut *self.space;
         let newest = position.ok().map(|position| space.index.newest_at(position));
         let previous = newest.map(|place| space.log.record(place.location()).stamp.main);
+        let from = newest.map_or(LeaseId(0), |place| space.log.fields(place.location()).lease);
+        if from != kv.lease {
+            self.lease_changes.push(LeaseChange { key: kv.key.clone(), from, to: kv.lease });
+        }
         let location = space.log.append(&draft);
         let version = Version { main, place: Place::new(location, is_tombstone) };
         space.index.push(position, &kv.key, version, previous, &space.log);

@@ -1,0 +1,119 @@
+//! Collects a member's renewals and TTL reads, so that one round trip to the leader serves many.
+
+use std::sync::Arc;
+
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::{LeaseId, MemberId};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::message::{LeaseRequest, LeaseStatus, Query};
+use super::{TimeToLive, leader};
+use crate::error::Error;
+use crate::shared::Shared;
+use crate::transport::{Reply, Request};
+
+/// Keeps requests small, because they share a connection with heartbeats.
+const BATCH_MAX: usize = 4096;
+
+type Response = Result<Option<TimeToLive>, Error>;
+type Pending = (Query, oneshot::Sender<Response>);
+
+/// The queries that wait for the next round trip.
+pub(crate) struct Batches {
+    /// `None` once the member has stopped.
+    queue: Mutex<Option<Vec<Pending>>>,
+    queued: Notify,
+}
+
+impl Batches {
+    pub(crate) fn new() -> Self {
+        Self { queue: Mutex::new(Some(Vec::new())), queued: Notify::new() }
+    }
+
+    /// Queues a query now, whether or not the result is polled.
+    pub(crate) fn query(&self, id: LeaseId, renew: bool) -> impl Future<Output = Response> + use<> {
+        let (sender, response) = oneshot::channel();
+        if let Some(queue) = &mut *self.queue.lock() {
+            queue.push((Query { id: id.0, renew }, sender));
+            if queue.len() == 1 {
+                self.queued.notify_one();
+            }
+        }
+        async { response.await.unwrap_or(Err(Error::Stopped)) }
+    }
+}
+
+/// Sends batches until the member stops. Runs on the callers' runtime, where waking them is cheap.
+pub(crate) async fn send_batches(shared: Arc<Shared>) {
+    let batches = &shared.lease_batches;
+    while shared.stop.run_until_cancelled(batches.queued.notified()).await.is_some() {
+        let mut queue = batches.queue.lock().replace(Vec::new()).unwrap_or_default().into_iter();
+        let mut tasks = Vec::new();
+        while queue.len() > 0 {
+            let (shared, batch) = (Arc::clone(&shared), queue.by_ref().take(BATCH_MAX).collect());
+            tasks.push(tokio::spawn(async move {
+                shared.stop.run_until_cancelled(resolve(&shared, batch)).await
+            }));
+        }
+        // A slow batch continues in the background, so that later renewals still reach the leader in time.
+        let _ = timeout(shared.timing.heartbeat, futures::future::join_all(tasks)).await;
+    }
+    batches.queue.lock().take();
+}
+
+/// Retries until every query has a result or the request times out.
+async fn resolve(shared: &Shared, mut batch: Vec<Pending>) {
+    let deadline = shared.request_deadline();
+    let mut status = shared.status.subscribe();
+    while !batch.is_empty() && Instant::now() < deadline {
+        let current = *status.borrow_and_update();
+        let attempt = async {
+            let request = LeaseRequest { queries: batch.iter().map(|(query, _)| *query).collect() };
+            let leases = send(shared, current.leader, request).await;
+            if let Some(leases) = leases.filter(|leases| leases.len() == batch.len()) {
+                batch = batch.drain(..).zip(leases).filter_map(respond).collect();
+            }
+            if !batch.is_empty() {
+                sleep(shared.timing.heartbeat / 4).await;
+            }
+        };
+        tokio::select! {
+            _ = timeout_at(deadline, attempt) => {}
+            _ = status.wait_for(|status| (status.term, status.leader) != (current.term, current.leader)) => {}
+        }
+    }
+    let error = if shared.status().leader.is_some() { Error::Timeout } else { Error::NoLeader };
+    batch.into_iter().for_each(|(_, sender)| drop(sender.send(Err(error.clone()))));
+}
+
+/// Returns the query if it must be repeated. A renewal reports that a lease is gone only when its keys are.
+fn respond(((query, sender), lease): (Pending, LeaseStatus)) -> Option<Pending> {
+    if query.renew && lease.is_expiring {
+        return Some((query, sender));
+    }
+    let ttl = TimeToLive { remaining: lease.remaining, granted: lease.granted };
+    // The client may have disconnected.
+    let _ = sender.send(Ok((lease.granted > 0).then_some(ttl)));
+    None
+}
+
+async fn send(shared: &Shared, leader: Option<MemberId>, request: LeaseRequest) -> Option<Vec<LeaseStatus>> {
+    let leader = leader?;
+    // A 0.1 leader would close the connection. No lease exists at its level.
+    if shared.state.feature_level() == FeatureLevel::BASE {
+        shared.reads.wait().await.ok()?;
+        if shared.state.feature_level() == FeatureLevel::BASE {
+            return Some(vec![LeaseStatus::default(); request.queries.len()]);
+        }
+    }
+    if leader == shared.me {
+        return Some(leader::serve(shared, request).await.leases);
+    }
+    let peer = shared.peers.get(leader)?;
+    match peer.control.request(Request::Lease(request), shared.request_timeout()).await {
+        Ok(Reply::Lease(reply)) => Some(reply.leases),
+        _ => None,
+    }
+}
