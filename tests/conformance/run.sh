@@ -1,0 +1,128 @@
+#!/usr/bin/env bash
+# Runs etcd's tests/common and tests/e2e suites against a server, with etcd's own etcdctl and etcdutl.
+#
+#   run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] SERVER [TEST...]
+#
+#   SERVER  path of kvorum, or of etcd to check the harness
+#   TEST    a suite (common, e2e), a test (TestKVPut), a pattern ('TestCurlV3Lease*') or a subtest (TestKVPut/NoTLS).
+#           The default is all of tests.txt, which lists the tests that etcd 3.7.3 passes.
+#   -j      number of tests to run at a time (default: twice the number of CPUs)
+#   -t      timeout of each test (default: 600 for common, 240 for e2e)
+#   -o      directory for the logs, one per test (default: target/conformance)
+#
+# The suites have tight deadlines, so lower -j on a busy machine.
+# The exit status is 1 if a test fails that is not in known-failures.txt.
+# Needs root or unprivileged user namespaces.
+set -euo pipefail
+
+here=$(cd "$(dirname "$0")" && pwd)
+tools=${KVORUM_TOOLS_BIN:-${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}/bin}
+usage="usage: run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] SERVER [TEST...]"
+
+main() {
+  local option jobs=$((2 * $(nproc))) timeout="" logs=$here/../../target/conformance selected test
+  while getopts j:t:o: option; do
+    [[ $option != [jt] || $OPTARG =~ ^[1-9][0-9]*$ ]] || fail "-$option must be a positive integer, not '$OPTARG'"
+    case $option in
+      j) jobs=$OPTARG ;;
+      t) timeout=$OPTARG ;;
+      o) logs=$OPTARG ;;
+      *) fail "$usage" ;;
+    esac
+  done
+  shift $((OPTIND - 1))
+  [[ $# -gt 0 ]] || fail "$usage"
+  [[ -f $1 && -x $1 ]] || fail "server '$1' is not an executable file"
+  [[ -d $tools/etcd-tests ]] || fail "the suites are not built: run tests/tools/install.sh conformance"
+  "$here/../tools/isolate.sh" true || fail "cannot create namespaces: run as root or enable user namespaces"
+  selected=$(select_tests "${@:2}" | sort -u)
+  prepare "$1"
+
+  for test in $selected; do
+    while (($(jobs -pr | wc -l) >= jobs)); do wait -n || true; done
+    run_test "$test" &
+  done
+  wait
+  summarize "$selected"
+}
+
+# Prints SUITE/TEST[/SUBTEST] for each test that an argument matches.
+select_tests() {
+  local argument pattern test matched
+  for argument in "${@:-*}"; do
+    argument=${argument#common/} argument=${argument#e2e/}
+    pattern=${argument%%/*} matched=""
+    while read -r test; do
+      # shellcheck disable=SC2053  # the pattern is a glob
+      [[ ${test%/*} == "$pattern" || ${test#*/} == $pattern ]] || continue
+      echo "$test${argument#"$pattern"}"
+      matched=yes
+    done <"$here/tests.txt"
+    [[ -n $matched ]] || fail "no test matches '$argument': see $here/tests.txt"
+  done
+}
+
+prepare() {
+  mkdir -p "$logs"
+  logs=$(realpath "$logs")
+  # The path is short because the tests create Unix sockets below it.
+  work=$(mktemp -d /tmp/e2e.XXXX)
+  trap 'jobs -pr | xargs -r kill; wait; rm -rf "$work"' EXIT
+  mkdir "$work/bin"
+  # A copy keeps a rebuild from replacing the server during the run.
+  cp "$1" "$work/bin/etcd"
+  ln -s "$tools/etcdctl" "$tools/etcdutl" "$work/bin"
+  ln -s "$tools/etcd-tests/fixtures" "$work"
+}
+
+# A test that skips itself counts as failed.
+run_test() {
+  local test=$1 result=passed suite=${1%%/*} name=${1#*/} started=$SECONDS directory
+  local -A timeouts=([common]=600 [e2e]=240)
+  local seconds=${timeout:-${timeouts[$suite]}}
+  directory=$(mktemp -d "$work/XXX")
+  env -C "$directory" TMPDIR="$directory" EXPECT_DEBUG=1 "$here/../tools/isolate.sh" \
+    "$tools/etcd-tests/$suite/test" -bin-dir "$work/bin" -test.v -test.timeout "${seconds}s" \
+    -test.run "^${name//\//\$/^}\$" &>"$(log_of "$test")" &
+  if ! wait $! || ! grep -qF -- "--- PASS: $name (" "$(log_of "$test")"; then
+    result=FAILED
+    if is_known_failure "$suite/${name%%/*}"; then result=known; fi
+  fi
+  rm -rf "$directory"
+  printf '%-7s %s (%d s)\n' "$result" "$test" $((SECONDS - started)) | tee -a "$work/results"
+}
+
+summarize() {
+  local test suite result status=0
+  local -A counts=()
+  echo
+  for test in $1; do
+    suite=${test%%/*} result=$(result_of "$test")
+    counts[$suite]=$((${counts[$suite]:-0} + 1))
+    counts[$suite/$result]=$((${counts[$suite/$result]:-0} + 1))
+    case $result in
+      passed) if is_known_failure "$test"; then echo "$test passes: remove it from known-failures.txt"; fi ;;
+      known) ;;
+      *) echo "$test FAILED: see $(log_of "$test")"; status=1 ;;
+    esac
+  done
+  for suite in common e2e; do
+    [[ -n ${counts[$suite]:-} ]] || continue
+    printf 'tests/%s: %d of %d passed, %d known failures\n' "$suite" \
+      "${counts[$suite/passed]:-0}" "${counts[$suite]}" "${counts[$suite/known]:-0}"
+  done
+  return "$status"
+}
+
+is_known_failure() { grep -qxF "$1" "$here/known-failures.txt"; }
+
+result_of() { awk -v test="$1" '$2 == test { print $1 }' "$work/results"; }
+
+log_of() { echo "$logs/${1//\//.}.log"; }
+
+fail() {
+  echo "run.sh: $*" >&2
+  exit 2
+}
+
+main "$@"

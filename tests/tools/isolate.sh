@@ -1,0 +1,10 @@
+#!/usr/bin/env bash
+# Runs a command in its own network and PID namespaces, with only a loopback interface.
+# The command can use fixed ports. All its processes end when it exits or its caller does.
+set -euo pipefail
+
+options=(--net --pid --mount-proc --kill-child)
+[[ $(id -u) == 0 ]] || options+=(--map-root-user)
+# The shell stays as PID 1, so that the command gets the default signal handling.
+PATH=$PATH:/usr/sbin exec setpriv --pdeathsig KILL unshare "${options[@]}" \
+  bash -c 'ip link set lo up && "$@"; exit' isolate "$@"
