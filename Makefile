@@ -21,20 +21,20 @@ IMAGES  := $(abspath $(CARGO_TARGET_DIR))/images
 TEST_IMAGES = $(BIN)/test-images
 TOOLS   := $(or $(KVORUM_TOOLS_BIN),$(or $(KVORUM_TOOLS),$(HOME)/.cache/kvorum-tools)/bin)
 export KVORUM_TOOLS_BIN := $(TOOLS)
-SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/images/*.sh)
+SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/images/*.sh docs/examples/*/*.sh)
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
 KUBE_PARTS    := kube-mistakes kube-nodes kube-outages kube-recovery kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
-LONG_PARTS    := upgrade differential availability faults $(KUBE_PARTS) $(EXPLORE_PARTS)
+LONG_PARTS    := upgrade differential conformance examples availability faults $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 
 .PHONY: help build demo test test-long test-differential explore mutants verify fix generate images bench figures \
-        kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
+        conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
 help: ## list the targets
@@ -62,6 +62,12 @@ long-upgrade: tools
 
 long-differential: test-differential
 
+long-conformance: conformance
+
+long-examples:
+	$(if $(SERVER),,$(PROGRAMS))
+	tests/examples/run.sh $(or $(SERVER),$(BIN)/kvorum)
+
 long-availability:
 	tests/tools/install.sh faults
 	cargo test $(BUILD) --test faults -- availability::
@@ -79,6 +85,15 @@ $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
 test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 cargo test $(BUILD) --test differential
 
+conformance: ## run etcd's own test suites, or some tests with TESTS="name ..."; SERVER=path, JOBS=n
+	tests/tools/install.sh conformance
+	$(if $(SERVER),,$(PROGRAMS))
+	tests/conformance/run.sh $(if $(JOBS),-j $(JOBS)) -o $(CARGO_TARGET_DIR)/conformance \
+	  $(or $(SERVER),$(BIN)/kvorum) $(foreach test,$(TESTS),'$(test)')
+
+fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."
+	$(if $(HOST),tests/fuzz/run.sh $(TARGETS))
+
 # One test at a time, because each one uses all cores.
 explore: ## model-check the planner with large bounds (all explore-* parts; over an hour)
 	cargo test $(BUILD) -p kvorum-planner --lib explore::long::$(FILTER) -- --ignored --nocapture --test-threads 1
@@ -92,6 +107,7 @@ verify: ## check formatting, lints, doc comments, licenses and dependencies
 	cargo fmt --all --check
 	$(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR $(SCRIPTS)
 	tests/tidy/go.sh
+	tests/tidy/examples.sh
 	tests/tidy/dependencies.sh
 	$(TOOLS)/cargo-deny --workspace --log-level error check licenses bans sources
 	cargo clippy --all-targets --locked -- -D warnings
@@ -121,7 +137,8 @@ bench: build tools ## benchmark the server against etcd and update docs/benchmar
 kube-up: ## start a three-node test Kubernetes on this machine (needs root)
 	tests/kube/up.sh --check
 	tests/tools/install.sh all
-	tests/kube/up.sh
+	$(PROGRAMS)
+	KVORUM_KUBE_SERVER=$(or $(KVORUM_KUBE_SERVER),$(BIN)/kvorum) tests/kube/up.sh
 
 kube-down: ## stop the test Kubernetes and delete its state
 	tests/kube/down.sh

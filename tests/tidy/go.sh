@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs gofmt and go vet on the Go programs in tests/tools.
+# Runs gofmt and go vet on the Go programs in tests/tools and docs/examples.
 set -euo pipefail
 cd "$(dirname "$0")/../tools"
 
 bin=$(./install.sh go | tail -n 1)
 export GOROOT=${bin%/bin} CGO_ENABLED=0 GOTOOLCHAIN=local
 
-unformatted=$("$bin/gofmt" -l "$PWD")
+unformatted=$("$bin/gofmt" -l "$PWD" ../../docs/examples)
 if [[ -n $unformatted ]]; then
   printf 'run gofmt -w on these files:\n%s\n' "$unformatted" >&2
   exit 1
@@ -18,3 +18,4 @@ for program in */main.go; do
   # -trimpath shares the build cache with build.sh.
   "$bin/go" -C "$(dirname "$program")" vet -trimpath .
 done
+"$bin/go" -C ../../docs/examples/go vet -trimpath ./...

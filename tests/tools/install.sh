@@ -8,6 +8,8 @@
 #   install.sh lint         shellcheck and cargo-deny
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
+#   install.sh conformance  etcd 3.7 and its test suites
+#   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.1   the programs of Kvorum 0.1, for the upgrade tests
 #
@@ -23,8 +25,8 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | all | helm | lint | mutants | faults | go | kvorum-0.1) ;;
-    *) fail "unknown tool set '$wanted': use etcd, kube, all, helm, lint, mutants, faults, go or kvorum-0.1" ;;
+    etcd | kube | all | helm | lint | mutants | faults | conformance | examples | go | kvorum-0.1) ;;
+    *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
   mkdir -p "$cache/bin"
@@ -40,6 +42,11 @@ main() {
   case $wanted in
     helm) install_parts addons ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
+    conformance) need_programs curl ip:iproute2; install_parts etcd etcd-tests ;;
+    examples)
+      need_programs curl jq ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
+      install_parts python java
+      ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
     lint | mutants | kvorum-0.1) install_parts "$wanted" ;;
   esac
@@ -112,6 +119,15 @@ go_is_new_enough() {
   local wanted=1.26 found
   found=$(go env GOVERSION 2>/dev/null) || return 1
   [[ $(printf '%s\n' "$wanted" "${found#go}" | sort -V | head -n 1) == "$wanted" ]]
+}
+
+# need_programs PROGRAM[:PACKAGE]...: installs the Debian package of each missing program.
+need_programs() {
+  local entry missing=()
+  for entry in "$@"; do
+    command -v "${entry%:*}" >/dev/null || missing+=("${entry#*:}")
+  done
+  [[ ${#missing[@]} == 0 ]] || apt_install "${missing[@]}"
 }
 
 install_packages() {

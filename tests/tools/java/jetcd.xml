@@ -1,0 +1,1 @@
+../../../docs/examples/java/pom.xml
