@@ -77,7 +77,9 @@ struct Served {
 
 /// What the client port serves.
 pub fn routes(facts: Latest, metrics: Metrics) -> Router {
-    metrics_routes(facts.clone(), metrics.clone()).merge(version_route(facts, metrics))
+    metrics_routes(facts.clone(), metrics.clone())
+        .merge(version_route(facts, metrics))
+        .route("/debug/vars", any(debug_vars))
 }
 
 /// What `--listen-metrics-urls` serves: probes and metrics.
@@ -106,6 +108,15 @@ async fn show_metrics(State(served): State<Served>) -> Response {
     served.facts.get().refresh(&served.metrics);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], served.metrics.render())
         .into_response()
+}
+
+/// Serves `/debug/vars`. Unlike etcd's, it omits the command line, which can contain a password.
+async fn debug_vars(method: Method) -> Response {
+    if method != Method::GET {
+        return method_not_allowed();
+    }
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    axum::Json(json!({ "file_descriptor_limit": limit })).into_response()
 }
 
 async fn version(State(served): State<Served>, method: Method) -> Response {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 
@@ -15,6 +15,11 @@ pub struct Guard {
     pub origins: Option<Vec<String>>,
     pub hosts: Option<Vec<String>>,
 }
+
+/// Marks a request that arrived over TLS. The host whitelist does not apply, because TLS prevents DNS rebinding.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Encrypted;
 
 /// Puts the guard in front of HTTP routes, and etcd's answer for paths that nobody serves behind them.
 pub fn guarded(routes: Router, guard: Guard) -> Router {
@@ -34,10 +39,10 @@ pub fn plain(status: StatusCode, text: impl Into<String>) -> Response {
 }
 
 async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
-    if is_grpc(request.headers()) {
+    if is_grpc(&request) {
         return next.run(request).await;
     }
-    if !allows_host(&guard, request.headers()) {
+    if request.extensions().get::<Encrypted>().is_none() && !allows_host(&guard, &request) {
         return plain(StatusCode::MISDIRECTED_REQUEST, "etcd: host is not in --host-whitelist\n");
     }
     let origin = allowed_origin(&guard, request.headers());
@@ -49,14 +54,18 @@ async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) ->
     response
 }
 
-fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    kind.is_some_and(|kind| kind.starts_with("application/grpc"))
+/// A web page can set any content type, and the JSON gateway ignores it, so that alone is not enough.
+fn is_grpc(request: &Request) -> bool {
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    request.version() == Version::HTTP_2
+        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        && !matches!(request.uri().path().split('/').nth(1), Some("v3" | "v3beta"))
 }
 
-fn allows_host(guard: &Guard, headers: &HeaderMap) -> bool {
+fn allows_host(guard: &Guard, request: &Request) -> bool {
     let Some(hosts) = &guard.hosts else { return true };
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+    let host = host.or(request.uri().host()).unwrap_or_default();
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.chars().all(|c| c.is_ascii_digit()) => name,
         _ => host,
@@ -129,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_listed_host_names_are_served_and_grpc_always() {
+    async fn only_listed_host_names_are_served_except_over_grpc_or_tls() {
         let guard = Guard { origins: None, hosts: Some(vec!["etcd.local".to_owned()]) };
         let status = |host: &'static str, kind: &'static str| {
             let guard = guard.clone();
@@ -139,6 +148,15 @@ mod tests {
         };
         assert_eq!(status("etcd.local:2379", "text/plain").await, StatusCode::OK);
         assert_eq!(status("evil.example:2379", "text/plain").await, StatusCode::MISDIRECTED_REQUEST);
-        assert_eq!(status("evil.example:2379", "application/grpc").await, StatusCode::OK);
+        assert_eq!(status("evil.example:2379", "application/grpc").await, StatusCode::MISDIRECTED_REQUEST);
+        let router = guarded(Router::new().route("/", get(|| async { "ok" })), guard);
+        for request in [
+            Request::get("http://etcd.local:2379/").version(Version::HTTP_2),
+            Request::get("/").version(Version::HTTP_2).header("content-type", "application/grpc"),
+            Request::get("/").extension(Encrypted),
+        ] {
+            let response = router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(response.status(), StatusCode::OK);
+        }
     }
 }

@@ -11,7 +11,7 @@ use prometheus::{
 
 use super::peer;
 use super::timings::Timings;
-use super::{Disk, Health, Mvcc, Network, Own, Seconds, Server};
+use super::{Auth, Disk, Health, Lease, Mvcc, Network, Own, Seconds, Server, Tls};
 
 /// First bound in seconds, factor, number of bounds; etcd's.
 type Buckets = (f64, f64, usize);
@@ -20,6 +20,8 @@ pub(super) const DISK: Buckets = (0.001, 2.0, 14);
 pub(super) const ROUND_TRIP: Buckets = (0.0001, 2.0, 16);
 pub(super) const SNAPSHOT: Buckets = (0.1, 2.0, 10);
 const HASH: Buckets = (0.01, 2.0, 15);
+const BACKEND_SNAPSHOT: Buckets = (0.01, 2.0, 17);
+const LEASE_TTL: Buckets = (1.0, 2.0, 24);
 const APPLY: Buckets = (0.0001, 2.0, 20);
 
 pub(super) struct Build<'a> {
@@ -211,6 +213,40 @@ impl<'a> Build<'a> {
         }
     }
 
+    pub(super) fn lease(&self) -> Lease {
+        Lease {
+            granted: self.counter("etcd_debugging_lease_granted_total", "Leases granted."),
+            revoked: self.counter("etcd_debugging_lease_revoked_total", "Leases revoked or expired."),
+            renewed: self.counter("etcd_debugging_lease_renewed_total", "Lease renewals seen as leader."),
+            expired: self.counter("etcd_debugging_server_lease_expired_total", "Leases expired as leader."),
+            ttl: self.seconds("etcd_debugging_lease_ttl_total", "TTLs of granted leases.", LEASE_TTL).0,
+        }
+    }
+
+    pub(super) fn auth(&self) -> Auth {
+        Auth { revision: self.gauge("etcd_debugging_auth_revision", "Revision of the auth store.") }
+    }
+
+    pub(super) fn tls(&self) -> Tls {
+        Tls {
+            handshake_failures: self.counters(
+                "kvorum_tls_handshake_failures_total",
+                "Failed TLS handshakes.",
+                &["listener"],
+            ),
+            reload_failed: self.gauges(
+                "kvorum_tls_reload_failed",
+                "1 if the file is unusable and its previous contents are still in use.",
+                &["file"],
+            ),
+            certificate_expiry: self.gauges(
+                "kvorum_tls_certificate_expiry_timestamp_seconds",
+                "Unix time at which the certificate in use expires.",
+                &["file"],
+            ),
+        }
+    }
+
     pub(super) fn disk(&self) -> Disk {
         Disk {
             wal_fsync: self.seconds("etcd_disk_wal_fsync_duration_seconds", "WAL fsync latency.", DISK),
@@ -218,6 +254,11 @@ impl<'a> Build<'a> {
                 "etcd_debugging_snap_save_total_duration_seconds",
                 "Time to write a snapshot.",
                 DISK,
+            ),
+            backend_snapshot: self.seconds(
+                "etcd_disk_backend_snapshot_duration_seconds",
+                "Time to stream a snapshot to a client.",
+                BACKEND_SNAPSHOT,
             ),
             wal_write: self.seconds("etcd_disk_wal_write_duration_seconds", "WAL write latency.", DISK),
             wal_write_bytes: self.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL."),

@@ -48,6 +48,9 @@ pub struct Families {
     pub server: Server,
     pub network: Network,
     pub mvcc: Mvcc,
+    pub lease: Lease,
+    pub auth: Auth,
+    pub tls: Tls,
     pub disk: Disk,
     pub health: Health,
     pub own: Own,
@@ -145,10 +148,41 @@ pub struct Mvcc {
     pub slow_watchers: IntGauge,
 }
 
+/// `etcd_debugging_lease_*` and `etcd_debugging_server_lease_expired_total`.
+#[derive(Clone)]
+pub struct Lease {
+    pub granted: IntCounter,
+    pub revoked: IntCounter,
+    /// Counted by the leader.
+    pub renewed: IntCounter,
+    /// Counted by the leader.
+    pub expired: IntCounter,
+    /// Granted TTLs in seconds.
+    pub ttl: Histogram,
+}
+
+/// `etcd_debugging_auth_*`.
+pub struct Auth {
+    pub revision: IntGauge,
+}
+
+/// `kvorum_tls_*`.
+#[derive(Clone)]
+pub struct Tls {
+    /// Label `file`.
+    pub reload_failed: IntGaugeVec,
+    /// Unix time in seconds. Label `file`.
+    pub certificate_expiry: IntGaugeVec,
+    /// Label `listener`.
+    pub handshake_failures: IntCounterVec,
+}
+
 /// `etcd_disk_*` and `os_fd_*`.
 pub struct Disk {
     pub wal_fsync: Seconds,
     pub checkpoint: Seconds,
+    /// Time to stream a snapshot to a client.
+    pub backend_snapshot: Seconds,
     wal_write: Seconds,
     wal_write_bytes: IntGauge,
     fd_used: IntGauge,
@@ -190,6 +224,9 @@ impl Metrics {
             server: build.server(),
             network: build.network(),
             mvcc: build.mvcc(),
+            lease: build.lease(),
+            auth: build.auth(),
+            tls: build.tls(),
             disk: build.disk(),
             health: build.health(),
             own: build.own(),

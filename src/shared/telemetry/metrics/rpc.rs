@@ -133,6 +133,7 @@ fn request_type(service: &str, method: &'static str) -> Option<&'static str> {
     match (service, method) {
         ("etcdserverpb.KV", "Compact") => Some("Compaction"),
         ("etcdserverpb.KV", "Range" | "Put" | "DeleteRange" | "Txn")
+        | ("etcdserverpb.Lease", "LeaseGrant" | "LeaseRevoke")
         | ("etcdserverpb.Maintenance", "Alarm") => Some(method),
         _ => None,
     }

@@ -17,6 +17,9 @@ fn families_have_etcds_names_types_and_buckets() {
         "# TYPE etcd_mvcc_db_total_size_in_use_in_bytes gauge",
         "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.001\"} 0",
         "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"8.192\"} 0",
+        "# TYPE etcd_debugging_server_lease_expired_total counter",
+        "# TYPE etcd_debugging_auth_revision gauge",
+        "etcd_debugging_lease_ttl_total_bucket{le=\"8388608\"} 0",
         "etcd_server_version{server_version=\"3.7.3\"} 1",
         "kvorum_build_info{version=\"0.2.0\"} 1",
     ] {
