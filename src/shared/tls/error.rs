@@ -1,0 +1,66 @@
+//! Errors, and explanations of rustls's handshake errors.
+
+/// An unusable file or setting. The message names it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(pub(crate) String);
+
+/// Parts of rustls's messages and their meaning for a client. They are matched as text because TLS 1.3 reports a
+/// rejected client certificate with the first response, through layers that keep only the message.
+const MEANINGS: &[(&str, &str)] = &[
+    ("UnknownIssuer", "the server's certificate is not signed by a trusted CA"),
+    // The issuer has the name of a trusted CA but another key.
+    ("BadSignature", "the server's certificate is not signed by a trusted CA"),
+    ("NotValidForName", "the server's certificate has none of the allowed names"),
+    ("CertificateRequired", "the server requires a client certificate"),
+    ("CertificateRevoked", "the client certificate has been revoked"),
+    ("CertificateExpired", "the client certificate has expired or is not yet valid"),
+    ("UnsupportedCertificate", "the client certificate lacks the clientAuth extended key usage"),
+    ("BadCertificate", "the client certificate is missing or was rejected"),
+    ("UnknownCA", "the server does not trust the CA of the client certificate"),
+    ("NoApplicationProtocol", "the server does not serve this protocol now; it may be starting or stopping"),
+    ("InvalidContentType", "the server does not use TLS; use http://"),
+    (
+        "handshake eof",
+        "the server closed the connection during the TLS handshake; if it does not use TLS, use http://",
+    ),
+];
+
+/// Prefixes the text of a client's TLS error with its meaning. Returns any other text unchanged.
+pub fn explain(text: &str) -> String {
+    match MEANINGS.iter().find(|(part, _)| text.contains(part)) {
+        Some((_, meaning)) if !text.contains(meaning) => format!("{meaning} ({text})"),
+        _ => text.to_owned(),
+    }
+}
+
+/// Describes a server's handshake error in the words of Go's TLS stack, which etcd's runbooks quote.
+pub(crate) fn describe_rejection(error: &rustls::Error) -> String {
+    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, NoCertificatesPresented};
+    use rustls::{AlertDescription as Alert, CertificateError as Certificate};
+    let text = match error {
+        AlertReceived(Alert::BadCertificate) => "remote error: tls: bad certificate",
+        AlertReceived(Alert::UnknownCA) => "remote error: tls: unknown certificate authority",
+        AlertReceived(Alert::CertificateExpired) => "remote error: tls: expired certificate",
+        AlertReceived(Alert::CertificateRevoked) => "remote error: tls: revoked certificate",
+        NoCertificatesPresented => "tls: client didn't provide a certificate",
+        InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
+            "tls: first record does not look like a TLS handshake"
+        }
+        InvalidCertificate(Certificate::UnknownIssuer | Certificate::BadSignature) => {
+            "x509: certificate signed by unknown authority"
+        }
+        InvalidCertificate(Certificate::Expired | Certificate::NotValidYet) => {
+            "x509: certificate has expired or is not yet valid"
+        }
+        InvalidCertificate(Certificate::InvalidPurpose) => {
+            "x509: certificate specifies an incompatible key usage; it needs clientAuth"
+        }
+        InvalidCertificate(Certificate::NotValidForName) => {
+            "client certificate authentication failed: it has none of the allowed names"
+        }
+        InvalidCertificate(Certificate::Revoked) => "certificate revoked",
+        other => return format!("tls: {other}"),
+    };
+    text.to_owned()
+}

@@ -1,0 +1,39 @@
+//! TLS for Kvorum's listeners and clients, built on rustls.
+//!
+//! An [`Acceptor`] or a [`Connector`] rereads its files for every handshake, so certificates, CAs and CRLs can be
+//! replaced without a restart. An unusable file is logged, and its previous contents stay in use.
+//! Sessions are never resumed, because a resumed session would skip the CA and CRL checks.
+
+mod acceptor;
+mod chain;
+mod connector;
+mod error;
+mod key_pair;
+mod names;
+mod protocols;
+mod reload;
+mod self_signed;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod trust;
+mod verifier;
+mod workers;
+
+pub use acceptor::{Acceptor, ServerOptions};
+pub use connector::{ClientOptions, Connector};
+pub use error::{Error, explain};
+pub use key_pair::KeyPairFiles;
+pub use names::{AllowedNames, CertificateNames};
+pub use protocols::{Protocol, Protocols};
+pub use reload::FileStatus;
+pub use self_signed::ensure_self_signed;
+pub use stream::{Socket, Stream};
+pub use workers::Workers;
+
+/// A request extension that is present if the client's certificate was verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerIdentity {
+    /// Empty if the subject has no common name.
+    pub common_name: std::sync::Arc<str>,
+}

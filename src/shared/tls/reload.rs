@@ -1,0 +1,124 @@
+//! Values that follow their files.
+//!
+//! Changes are detected by content. Timestamps are too coarse, and Kubernetes swaps a symlink to update a Secret.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use crate::Error;
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// The state of a certificate, CA or CRL file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileStatus {
+    pub path: PathBuf,
+    /// Why the previous contents are still in use.
+    pub error: Option<Error>,
+    /// When the contents in use expire, in Unix seconds.
+    pub not_after: Option<i64>,
+}
+
+/// The contents of a file. It is not `Debug` because it may hold a private key.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) path: PathBuf,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl Contents {
+    fn read(path: &Path) -> Result<Contents, Error> {
+        let mut contents = Contents { path: path.to_owned(), bytes: Vec::with_capacity(8 << 10) };
+        match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents.bytes))
+        {
+            Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(contents),
+            Ok(_) => Err(contents.error(format!("is larger than {} MiB", FILE_BYTES_MAX >> 20))),
+            Err(error) => Err(contents.error(format!("cannot be read: {error}"))),
+        }
+    }
+
+    pub(crate) fn error(&self, problem: impl std::fmt::Display) -> Error {
+        Error(format!("{} {problem}", self.path.display()))
+    }
+
+    /// Returns at least one certificate.
+    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
+        match CertificateDer::pem_slice_iter(&self.bytes).collect::<Result<Vec<_>, _>>() {
+            Ok(all) if all.is_empty() => Err(self.error("contains no PEM certificate")),
+            Ok(all) => Ok(all),
+            // The parser's error may quote a line, and the file may also hold the key.
+            Err(_) => Err(self.error("contains a truncated or malformed PEM block")),
+        }
+    }
+}
+
+/// A value that is parsed from `N` files.
+pub(crate) trait FromFiles<const N: usize>: Sized {
+    fn parse(files: [&Contents; N]) -> Result<Self, Error>;
+    fn not_after(&self) -> Option<i64>;
+}
+
+/// The last usable value of `N` files.
+pub(crate) struct Reloading<T, const N: usize = 1> {
+    paths: [PathBuf; N],
+    state: Mutex<State<T>>,
+}
+
+struct State<T> {
+    last_read: Result<Vec<Contents>, Error>,
+    value: Arc<T>,
+    error: Option<Error>,
+}
+
+impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
+    pub(crate) fn load(paths: [PathBuf; N]) -> Result<Self, Error> {
+        let last_read = Self::read(&paths);
+        let value = Self::parse(&last_read)?;
+        Ok(Self { paths, state: Mutex::new(State { last_read, value, error: None }) })
+    }
+
+    /// Rereads the files and returns the value to use. Each change is logged once.
+    pub(crate) fn get(&self) -> Arc<T> {
+        // Reading under the lock keeps an older read from replacing a newer one.
+        let mut state = self.state.lock();
+        let read = Self::read(&self.paths);
+        if read != state.last_read {
+            let file = self.paths[0].display();
+            state.error = Self::parse(&read).map(|value| state.value = value).err();
+            state.last_read = read;
+            match &state.error {
+                None => tracing::info!(%file, "reloaded TLS file"),
+                Some(error) => {
+                    tracing::warn!(%file, %error, "failed to reload TLS file; keeping the previous contents");
+                }
+            }
+        }
+        Arc::clone(&state.value)
+    }
+
+    pub(crate) fn status(&self) -> FileStatus {
+        let not_after = self.get().not_after();
+        FileStatus { path: self.paths[0].clone(), error: self.state.lock().error.clone(), not_after }
+    }
+
+    fn read(paths: &[PathBuf; N]) -> Result<Vec<Contents>, Error> {
+        paths.iter().map(|path| Contents::read(path)).collect()
+    }
+
+    fn parse(read: &Result<Vec<Contents>, Error>) -> Result<Arc<T>, Error> {
+        let files = read.as_ref().map_err(Error::clone)?;
+        T::parse(std::array::from_fn(|index| &files[index])).map(Arc::new)
+    }
+}
+
+impl<T, const N: usize> std::fmt::Debug for Reloading<T, N> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.paths.fmt(f)
+    }
+}

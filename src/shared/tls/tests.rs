@@ -1,0 +1,309 @@
+//! Handshakes between an acceptor and a connector.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use rcgen::ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, GeneralSubtree};
+use rcgen::{IsCa, KeyPair, KeyUsagePurpose, NameConstraints, date_time_ymd};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use std::sync::Arc;
+use tempfile::TempDir;
+use tokio::net::UnixStream;
+
+use super::*;
+
+type Issued = CertifiedIssuer<'static, KeyPair>;
+type Edit = fn(&mut CertificateParams);
+
+const KEEP: Edit = |_| {};
+const CA: Edit = |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+const NOT_CA: Edit = |params| params.is_ca = IsCa::ExplicitNoCa;
+const EXPIRED: Edit = |params| params.not_after = date_time_ymd(2020, 1, 1);
+const SERVER_ONLY: Edit = |params| params.extended_key_usages = vec![ServerAuth];
+
+fn issue(name: &str, issuer: Option<&Issued>, edits: &[Edit]) -> Issued {
+    let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    edits.iter().for_each(|edit| edit(&mut params));
+    let key = KeyPair::generate().unwrap();
+    match issuer {
+        Some(issuer) => Issued::signed_by(params, key, issuer).unwrap(),
+        None => Issued::self_signed(params, key).unwrap(),
+    }
+}
+
+fn combined(path: PathBuf) -> KeyPairFiles {
+    KeyPairFiles { certificate: path.clone(), key: path }
+}
+
+fn testdata(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name)
+}
+
+/// Writes the chain and the key of its first certificate.
+fn write(path: &Path, chain: &[&Issued]) {
+    let certificates: String = chain.iter().map(|issued| issued.pem()).collect();
+    fs::write(path, certificates + &chain[0].key().serialize_pem()).unwrap();
+}
+
+/// A server and a client that trust each other.
+struct Fixture {
+    directory: TempDir,
+    ca: Issued,
+    server: ServerOptions,
+    client: ClientOptions,
+}
+
+impl Fixture {
+    fn new() -> Fixture {
+        let (directory, ca) = (TempDir::new().unwrap(), issue("ca", None, &[CA]));
+        let file = |name: &str, issued: &Issued| {
+            write(&directory.path().join(name), &[issued]);
+            directory.path().join(name)
+        };
+        let identity = |name| combined(file(name, &issue(name, Some(&ca), &[])));
+        let server = ServerOptions {
+            identity: identity("server"),
+            verify_clients: true,
+            ca: Some(file("client-ca", &ca)),
+            crl: None,
+            allowed: AllowedNames::Any,
+            protocols: Protocols::default(),
+        };
+        let client = ClientOptions {
+            ca: Some(file("server-ca", &ca)),
+            identity: Some(identity("client")),
+            ..ClientOptions::default()
+        };
+        Fixture { directory, ca, server, client }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn load(&self) -> (Acceptor, Connector) {
+        let acceptor = Acceptor::new(self.server.clone(), Workers::new("tls", 1)).unwrap();
+        (acceptor, Connector::new(self.client.clone()).unwrap())
+    }
+
+    async fn expect(&self, expected: &str) {
+        let outcome = handshake(&self.load()).await;
+        assert!(outcome.contains(expected), "expected {expected:?}, got {outcome:?}");
+    }
+}
+
+/// Returns `CLIENT_CN reached SERVER_CN`, or the errors.
+async fn handshake((acceptor, connector): &(Acceptor, Connector)) -> String {
+    let (near, far) = UnixStream::pair().unwrap();
+    let name = |stream: Stream| stream.peer_names().unwrap_or_default().common_name;
+    let client = async { connector.secure("localhost", Protocol::Http2, near.into()).await.map(name) };
+    match tokio::join!(acceptor.accept(far.into(), &[Protocol::Http2]), client) {
+        (Ok(accepted), Ok(server)) => format!("{} reached {server}", name(accepted)),
+        (server, client) => format!("{:?} {:?}", server.err(), client.err()),
+    }
+}
+
+#[tokio::test]
+async fn ordinary_and_ca_leaves_follow_the_same_rules() {
+    let unknown_critical: Edit = |params| {
+        let mut extension = CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]);
+        extension.set_criticality(true);
+        params.custom_extensions.push(extension);
+    };
+    let constrained: Edit = |params| {
+        let permitted_subtrees = vec![GeneralSubtree::DnsName("other.test".to_owned())];
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    };
+    let no_cert_sign: Edit = |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    // The edits apply to the root, the upper of two intermediates, and the leaf.
+    let cases: &[(&str, [Edit; 3], bool)] = &[
+        ("valid", [KEEP, KEEP, KEEP], true),
+        ("client usage", [KEEP, KEEP, |params| params.extended_key_usages = vec![ClientAuth]], true),
+        ("any usage", [KEEP, KEEP, |params| params.extended_key_usages = vec![Any]], true),
+        ("no SAN", [KEEP, KEEP, |params| params.subject_alt_names.clear()], true),
+        ("server usage", [KEEP, KEEP, SERVER_ONLY], false),
+        ("expired", [KEEP, KEEP, EXPIRED], false),
+        ("not yet valid", [KEEP, KEEP, |params| params.not_before = date_time_ymd(4000, 1, 1)], false),
+        ("critical extension", [KEEP, KEEP, unknown_critical], false),
+        ("expired intermediate", [KEEP, EXPIRED, KEEP], false),
+        ("intermediate is no CA", [KEEP, NOT_CA, KEEP], false),
+        ("intermediate for servers", [KEEP, SERVER_ONLY, KEEP], false),
+        ("intermediate may not sign", [KEEP, no_cert_sign, KEEP], false),
+        ("constrained intermediate", [KEEP, constrained, KEEP], false),
+        (
+            "long path",
+            [KEEP, |params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), KEEP],
+            false,
+        ),
+        ("expired root", [EXPIRED, KEEP, KEEP], false),
+        ("root is no CA", [NOT_CA, KEEP, KEEP], false),
+        ("constrained root", [constrained, KEEP, KEEP], false),
+    ];
+    let fixture = Fixture::new();
+    let sides = fixture.load();
+    for (name, [root, upper, leaf], is_accepted) in cases {
+        let root = issue("root", None, &[CA, *root]);
+        let upper = issue("upper", Some(&root), &[CA, *upper]);
+        let lower = issue("lower", Some(&upper), &[CA]);
+        write(&fixture.path("client-ca"), &[&root]);
+        for kind in [NOT_CA, CA] {
+            write(&fixture.path("client"), &[&issue("leaf", Some(&lower), &[kind, *leaf]), &lower, &upper]);
+            let outcome = handshake(&sides).await;
+            assert_eq!(outcome == "leaf reached server", *is_accepted, "{name}: {outcome}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_is_accepted_only_if_it_is_in_the_ca_file() {
+    for kind in [NOT_CA, CA] {
+        // It has the name of the trusted CA.
+        let (fixture, own) = (Fixture::new(), issue("ca", None, &[kind]));
+        write(&fixture.path("client"), &[&own, &fixture.ca]);
+        fixture.expect("signed by unknown authority (CN=ca").await;
+        write(&fixture.path("client-ca"), &[&own]);
+        write(&fixture.path("server"), &[&own]);
+        fixture.expect("not signed by a trusted CA").await;
+        write(&fixture.path("server-ca"), &[&own]);
+        fixture.expect("ca reached ca").await;
+    }
+}
+
+#[tokio::test]
+async fn openssl_v1_certificates_keys_and_crls_work_with_both_versions() {
+    for version in ["TLS1.2", "TLS1.3"] {
+        let mut fixture = Fixture::new();
+        fixture.server.protocols = Protocols::parse(version, version, &[]).unwrap();
+        fixture.client.identity = Some(combined(testdata("rsa.pem")));
+        fixture.expect("unknown authority").await;
+        fixture.server.ca = Some(testdata("ca.pem"));
+        fixture.expect("rsa reached server").await;
+        fixture.server.crl = Some(testdata("rsa-revoked.pem"));
+        fixture.expect("certificate revoked").await;
+        fixture.client.identity = Some(combined(testdata("ecdsa.pem")));
+        fixture.expect("ecdsa reached server").await;
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_without_its_key_is_rejected() {
+    let fixture = Fixture::new();
+    let (acceptor, _) = fixture.load();
+    for version in rustls::ALL_VERSIONS {
+        for (key, is_accepted) in [("client", true), ("server", false)] {
+            let key = PrivateKeyDer::from_pem_file(fixture.path(key)).unwrap();
+            let chain = vec![CertificateDer::from_pem_file(fixture.path("client")).unwrap()];
+            let pair =
+                CertifiedKey::new(chain, rustls::crypto::ring::sign::any_supported_type(&key).unwrap());
+            let config = rustls::ClientConfig::builder_with_protocol_versions(&[version])
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(verifier::SkipVerification))
+                .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
+            let (near, far) = UnixStream::pair().unwrap();
+            let client =
+                tokio_rustls::TlsConnector::from(Arc::new(config)).connect("a".try_into().unwrap(), near);
+            assert_eq!(tokio::join!(acceptor.accept(far.into(), &[]), client).0.is_ok(), is_accepted);
+        }
+    }
+}
+
+#[tokio::test]
+async fn names_are_checked_in_both_directions() {
+    let mut fixture = Fixture::new();
+    let list = |name: &str| vec!["other".to_owned(), name.to_owned()];
+    for (allowed, expected) in [
+        (AllowedNames::CommonNames(list("localhost")), "client certificate authentication failed"),
+        (AllowedNames::Hosts(list("client")), "client certificate authentication failed"),
+        (AllowedNames::CommonNames(list("client")), "client reached server"),
+        (AllowedNames::Hosts(list("localhost")), "client reached server"),
+    ] {
+        fixture.server.allowed = allowed;
+        fixture.expect(expected).await;
+    }
+    fixture.client.identity = None;
+    fixture.expect("didn't provide a certificate").await;
+    fixture.client.server_name = Some("server".to_owned());
+    fixture.expect("only valid for localhost").await;
+    fixture.client.allowed = AllowedNames::CommonNames(list("client"));
+    fixture.expect("the server's certificate has none of the allowed names").await;
+}
+
+#[test]
+fn a_wildcard_matches_one_label() {
+    let names = CertificateNames {
+        common_name: "cn".to_owned(),
+        dns_names: ["*.db.test", "10.0.0.2"].map(String::from).into(),
+        ip_addresses: vec![[10, 0, 0, 1].into()],
+    };
+    for host in ["a.db.test", "A.DB.test.", "10.0.0.1", "[::ffff:10.0.0.1]"] {
+        assert!(names.is_valid_for(host), "{host}");
+    }
+    for host in ["db.test", ".db.test", "a.b.db.test", "adb.test", "10.0.0.2", "cn"] {
+        assert!(!names.is_valid_for(host), "{host}");
+    }
+}
+
+#[tokio::test]
+async fn versions_and_cipher_suites_are_enforced() {
+    const AES: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    const CHACHA: &str = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305";
+    let only = |max, suite: &str| Protocols::parse("", max, &[suite.to_owned()]).unwrap();
+    let tls13 = Protocols::parse("TLS1.3", "", &[]).unwrap();
+    let mut fixture = Fixture::new();
+    for (server, client, expected) in [
+        (only("", CHACHA), only("TLS1.2", CHACHA), "client reached server"),
+        (only("", CHACHA), only("TLS1.2", AES), "NoCipherSuitesInCommon"),
+        (only("", CHACHA), tls13.clone(), "client reached server"),
+        (only("", "TLS_AES_128_GCM_SHA256"), only("TLS1.2", AES), "ProtocolVersion"),
+        (only("TLS1.2", AES), tls13.clone(), "ProtocolVersion"),
+        (tls13, only("TLS1.2", AES), "ProtocolVersion"),
+    ] {
+        (fixture.server.protocols, fixture.client.protocols) = (server, client);
+        fixture.expect(expected).await;
+    }
+}
+
+#[tokio::test]
+async fn a_bad_file_is_reported_and_the_previous_one_stays_in_use() {
+    let fixture = Fixture::new();
+    let (sides, renewed) = (fixture.load(), issue("renewed", Some(&fixture.ca), &[]));
+    let errors = || sides.0.reload().into_iter().filter_map(|file| Some(file.error?.0)).collect::<String>();
+    let key =
+        |label: &str| format!("{}-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n", renewed.pem());
+    for (contents, expected) in [
+        (String::new(), "contains no PEM certificate"),
+        (renewed.pem()[..100].to_owned(), "truncated or malformed"),
+        (renewed.pem(), "contains no PEM private key"),
+        (key("ENCRYPTED PRIVATE KEY"), "an encrypted private key"),
+        (key("PRIVATE KEY"), "an unsupported private key"),
+        (renewed.pem() + &fixture.ca.key().serialize_pem(), "does not match the certificate"),
+    ] {
+        fs::write(fixture.path("server"), contents).unwrap();
+        assert_eq!(handshake(&sides).await, "client reached server");
+        assert!(errors().contains(expected), "{}", errors());
+    }
+    // One bad file does not hold back another.
+    fs::remove_file(fixture.path("client-ca")).unwrap();
+    write(&fixture.path("server"), &[&renewed]);
+    assert_eq!(handshake(&sides).await, "client reached renewed");
+    assert!(errors().contains("client-ca cannot be read"));
+    write(&fixture.path("client-ca"), &[&fixture.ca]);
+    assert_eq!(errors(), "");
+}
+
+#[test]
+fn a_generated_certificate_is_private_and_is_kept_until_it_expires() {
+    let directory = TempDir::new().unwrap();
+    let generate = |years| {
+        let files = ensure_self_signed(&directory.path().join("a/b"), vec!["::1".to_owned()], years).unwrap();
+        assert_eq!(fs::metadata(files.key).unwrap().permissions().mode() & 0o777, 0o600);
+        fs::read(files.certificate).unwrap()
+    };
+    let [expired, renewed, kept] = [0, u64::MAX, 1].map(generate);
+    assert!(expired != renewed && renewed == kept);
+}

@@ -1,0 +1,151 @@
+//! Trusted CAs and certificate revocation lists.
+
+use std::collections::HashSet;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use rustls::DistinguishedName;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor};
+use x509_parser::prelude::{X509Certificate, X509Version};
+
+use crate::reload::{Contents, FromFiles, Reloading};
+use crate::verifier::Verifier;
+use crate::{AllowedNames, Error, FileStatus, chain};
+
+/// The names of more CAs than this might not fit in a handshake message.
+const HINTS_MAX: usize = 64;
+
+/// The requirements for the other side's certificate.
+#[derive(Debug, Default)]
+pub(crate) struct Trust {
+    /// None selects the system's CAs.
+    roots: Option<Reloading<Roots>>,
+    revoked: Option<Reloading<RevokedSerials>>,
+    allowed: AllowedNames,
+}
+
+impl Trust {
+    pub(crate) fn load(
+        ca: Option<PathBuf>,
+        crl: Option<PathBuf>,
+        allowed: AllowedNames,
+    ) -> Result<Trust, Error> {
+        Ok(Trust {
+            roots: ca.map(|path| Reloading::load([path])).transpose()?,
+            revoked: crl.map(|path| Reloading::load([path])).transpose()?,
+            allowed,
+        })
+    }
+
+    /// Returns a verifier for one handshake.
+    pub(crate) fn verifier(&self) -> Result<Arc<Verifier>, Error> {
+        Ok(Arc::new(Verifier {
+            roots: self.roots.as_ref().map_or_else(Roots::system, |roots| Ok(roots.get()))?,
+            revoked: self.revoked.as_ref().map(Reloading::get).unwrap_or_default(),
+            allowed: self.allowed.clone(),
+            presented: OnceLock::new(),
+        }))
+    }
+
+    pub(crate) fn status(&self) -> impl Iterator<Item = FileStatus> {
+        self.roots.iter().map(Reloading::status).chain(self.revoked.iter().map(Reloading::status))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Roots {
+    pub(crate) certificates: Vec<Root>,
+    /// The subjects that a server sends to help the client choose a certificate.
+    pub(crate) hints: Vec<DistinguishedName>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Root {
+    pub(crate) der: CertificateDer<'static>,
+    /// None if the certificate is not a CA, and so vouches only for itself.
+    pub(crate) anchor: Option<TrustAnchor<'static>>,
+    /// In Unix seconds.
+    pub(crate) validity: RangeInclusive<i64>,
+    subject: DistinguishedName,
+}
+
+impl Root {
+    fn parse(der: &CertificateDer<'static>) -> Result<Root, String> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).map_err(|error| error.to_string())?;
+        let anchor = match chain::may_issue(&parsed) || parsed.version() == X509Version::V1 {
+            true => {
+                Some(webpki::anchor_from_trusted_cert(der).map_err(|error| error.to_string())?.to_owned())
+            }
+            false => None,
+        };
+        let subject = parsed.subject().as_raw().to_vec().into();
+        Ok(Root { der: der.clone(), anchor, validity: chain::validity(&parsed), subject })
+    }
+}
+
+impl Roots {
+    /// Loads the system's CAs once per process, as Go does.
+    fn system() -> Result<Arc<Roots>, Error> {
+        static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
+        if let Some(roots) = SYSTEM.get() {
+            return Ok(Arc::clone(roots));
+        }
+        let found = rustls_native_certs::load_native_certs();
+        let certificates: Vec<_> = found.certs.iter().flat_map(Root::parse).collect();
+        if certificates.is_empty() {
+            let cause = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+            return Err(Error(format!(
+                "this system has no CA certificates{cause}; set SSL_CERT_FILE to a PEM file that contains the \
+                 server's CA"
+            )));
+        }
+        Ok(Arc::clone(SYSTEM.get_or_init(|| Arc::new(Roots { certificates, hints: Vec::new() }))))
+    }
+}
+
+impl FromFiles<1> for Roots {
+    fn parse([file]: [&Contents; 1]) -> Result<Roots, Error> {
+        let certificates: Result<Vec<_>, _> = file.certificates()?.iter().map(Root::parse).collect();
+        let certificates = certificates
+            .map_err(|error| file.error(format!("contains an invalid CA certificate: {error}")))?;
+        let hinted = if certificates.len() <= HINTS_MAX { certificates.as_slice() } else { &[] };
+        Ok(Roots { hints: hinted.iter().map(|root| root.subject.clone()).collect(), certificates })
+    }
+
+    fn not_after(&self) -> Option<i64> {
+        self.certificates.iter().map(|root| *root.validity.end()).min()
+    }
+}
+
+/// The serial numbers in a CRL file. As in etcd, the list's issuer, signature and expiry are not checked.
+#[derive(Debug, Default)]
+pub(crate) struct RevokedSerials(HashSet<Vec<u8>>);
+
+impl RevokedSerials {
+    pub(crate) fn contains(&self, certificate: &X509Certificate<'_>) -> bool {
+        self.0.contains(&certificate.serial.to_bytes_be())
+    }
+}
+
+impl FromFiles<1> for RevokedSerials {
+    fn parse([file]: [&Contents; 1]) -> Result<RevokedSerials, Error> {
+        let invalid = || file.error("is not a certificate revocation list in DER or PEM form");
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&file.bytes).collect();
+        let lists = match lists {
+            Ok(lists) if !lists.is_empty() => lists,
+            _ => vec![file.bytes.clone().into()],
+        };
+        let mut serials = HashSet::new();
+        for der in &lists {
+            let (_, list) = x509_parser::parse_x509_crl(der).map_err(|_| invalid())?;
+            serials.extend(list.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()));
+        }
+        Ok(RevokedSerials(serials))
+    }
+
+    fn not_after(&self) -> Option<i64> {
+        None
+    }
+}
