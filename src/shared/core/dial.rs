@@ -1,12 +1,12 @@
 //! Connecting to a host that has several addresses, some of which may lead nowhere.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::sleep;
 
 /// An address that says nothing holds up the next one for so long (RFC 8305, section 5).
@@ -18,11 +18,17 @@ const NEXT_AFTER: Duration = Duration::from_millis(250);
 /// # Errors
 /// What the last one said, when all have refused; `NotFound` when there is none.
 pub async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    connect_from(None, addresses).await
+}
+
+/// Like [`connect`], but from the local address `source`, if it is given and in the destination's address family.
+#[doc(hidden)]
+pub async fn connect_from(source: Option<IpAddr>, addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut refused = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
     let mut left = addresses.iter();
     let mut tried = FuturesUnordered::new();
     loop {
-        tried.extend(left.next().map(|address| connect_to(*address)));
+        tried.extend(left.next().map(|address| connect_to(source, *address)));
         tokio::select! {
             next = tried.next() => match next {
                 Some(Ok(stream)) => return Ok(stream),
@@ -34,9 +40,15 @@ pub async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     }
 }
 
-async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await;
-    stream.map_err(|error| io::Error::new(error.kind(), format!("dial {address}: {error}")))
+async fn connect_to(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let attempt = async {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
+            socket.bind(SocketAddr::new(source, 0))?;
+        }
+        socket.connect(address).await
+    };
+    attempt.await.map_err(|error| io::Error::new(error.kind(), format!("dial {address}: {error}")))
 }
 
 #[cfg(test)]
@@ -58,6 +70,14 @@ mod tests {
             waiting.push(stream.unwrap());
         }
         (address, (listener, waiting))
+    }
+
+    #[tokio::test]
+    async fn connects_from_the_source_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let source = IpAddr::from([127, 0, 0, 9]);
+        let _stream = connect_from(Some(source), &[listener.local_addr().unwrap()]).await.unwrap();
+        assert_eq!(listener.accept().await.unwrap().1.ip(), source);
     }
 
     #[tokio::test]

@@ -128,15 +128,16 @@ impl FromStr for Release {
     }
 }
 
-/// Why everything that would need TLS is refused. The one place to change when TLS is served.
+/// The reason that Kvorum 0.1 gives for refusing a TLS setting.
+#[deprecated(since = "0.2.0", note = "TLS is supported")]
 pub const TLS_LATER: &str = "TLS is not supported yet; use http:// URLs without TLS flags";
 
-/// Why no connection is made to, and nothing listens at, a URL of this scheme; none for `http`.
+/// Returns the reason why URLs with this scheme are not supported, or None if they are.
+#[deprecated(since = "0.2.0", note = "every scheme that `HostUrl` accepts is supported")]
 pub fn why_not_served(scheme: &str) -> Option<&'static str> {
     match scheme {
-        "http" => None,
-        "https" | "unixs" => Some(TLS_LATER),
-        _ => Some("unix sockets are not supported; use http://HOST:PORT"),
+        "http" | "https" | "unix" | "unixs" => None,
+        _ => Some("URL scheme must be http, https, unix, or unixs"),
     }
 }
 

@@ -11,7 +11,7 @@ use super::leftover::{Leftover, is_leftover};
 use super::read::Error;
 use super::settings::{Note, Settings};
 use super::value::{Kind, Value};
-use super::{Effect, Flag, find};
+use super::{Flag, find};
 use crate::yaml::{self, Map, Node, Scalar};
 
 /// etcd treats this value of `initial-cluster` as unset.
@@ -88,7 +88,7 @@ impl Section {
     fn flag_name(self, key: &str) -> String {
         match (self, key) {
             (Section::ClientSecurity, "allowed-hostname") => "client-cert-allowed-hostname".to_owned(),
-            (Section::ClientSecurity, "allowed-cn") => "client-cert-allowed-cn".to_owned(),
+            (Section::ClientSecurity, "crl-file") => "client-crl-file".to_owned(),
             (Section::PeerSecurity, "allowed-hostname") => "peer-cert-allowed-hostname".to_owned(),
             (Section::PeerSecurity, "allowed-cn") => "peer-cert-allowed-cn".to_owned(),
             (Section::PeerSecurity, key) => format!("peer-{key}"),
@@ -124,10 +124,9 @@ impl Section {
             (Section::Top, "discovery-srv" | "discovery-srv-name" | "auth-token") => true,
             (Section::Top, "version" | "config-file" | "v2-deprecation") => false,
             (Section::Top, _) => {
-                let is_tls = flag.effect == Effect::Refused(super::TLS_LATER);
                 let has_prefix =
                     ["discovery-", "socket-", "raft-"].iter().any(|prefix| key.starts_with(prefix));
-                key == flag.name && !is_tls && !has_prefix
+                key == flag.name && !has_prefix
             }
             _ => true,
         }
@@ -136,9 +135,6 @@ impl Section {
     /// Returns the reason to refuse a security key that etcd reads but that has no flag.
     fn refusal(self, key: &str) -> Option<&'static str> {
         match self {
-            Section::ClientSecurity | Section::PeerSecurity if SECURITY_KEYS.contains(&key) => {
-                Some(super::TLS_LATER)
-            }
             Section::DiscoverySecurity if key == "server-name" => Some(
                 "the supported discovery TLS keys are cacert, cert, key, insecure-transport and \
                  insecure-skip-tls-verify",
@@ -167,6 +163,12 @@ fn read_map(
         match find(&section.flag_name(&key)) {
             Some(_) if node.text() == Some("") => {}
             Some(_) if key == "initial-cluster" && node.text() == Some(DEFAULT_INITIAL_CLUSTER) => {}
+            // Applying a key that etcd ignores could lock out clients that etcd accepts.
+            Some(flag) if section == Section::Top && has_security_key(flag) => settings.note(Note::Skipped {
+                setting: written.to_string(),
+                reason: "TLS settings belong in client-transport-security or peer-transport-security"
+                    .to_owned(),
+            }),
             Some(flag) if section.is_primary(&key, flag) => {
                 let value =
                     convert(flag.kind, node).map_err(|problem| invalid_value(flag, node, &problem))?;
@@ -177,6 +179,15 @@ fn read_map(
                 flag,
                 value: convert(flag.kind, node),
             }),
+            None if section == Section::ClientSecurity && key == "allowed-cn" => {
+                let names =
+                    convert(Kind::List, node).map_err(|problem| invalid(format!("{key}: {problem}")))?;
+                if let Value::List(names) = names {
+                    settings.client_allowed_cn = names;
+                }
+            }
+            // The client port never compares SANs with the source address.
+            None if section == Section::ClientSecurity && key == "skip-client-san-verification" => {}
             None => match section.refusal(&key).filter(|_| is_on(node)) {
                 Some(reason) => return Err(Error::Invalid(format!("{key} is refused: {reason}"))),
                 None => settings.note(Note::KeyUnknown { key: written.to_string() }),
@@ -184,6 +195,12 @@ fn read_map(
         }
     }
     Ok(())
+}
+
+/// Whether a key of one of the transport security maps sets `flag`.
+fn has_security_key(flag: &Flag) -> bool {
+    let sections = [Section::ClientSecurity, Section::PeerSecurity];
+    SECURITY_KEYS.iter().any(|key| sections.iter().any(|section| section.flag_name(key) == flag.name))
 }
 
 fn invalid_value(flag: &Flag, node: &Node, problem: &str) -> Error {

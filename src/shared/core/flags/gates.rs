@@ -34,10 +34,20 @@ pub const GATES: &[Gate] = &[
         false,
         "compare this member's data with its peers' before serving, and exit on a mismatch",
     ),
-    gate("LeaseCheckpoint", "ALPHA", false, "replicate the remaining TTL of leases"),
-    gate("LeaseCheckpointPersist", "ALPHA", false, "persist the remaining TTL of leases"),
+    effective(
+        "LeaseCheckpoint",
+        "ALPHA",
+        false,
+        "replicate the remaining TTL of leases, which Kvorum always does",
+    ),
+    effective(
+        "LeaseCheckpointPersist",
+        "ALPHA",
+        false,
+        "persist the remaining TTL of leases, which Kvorum always does",
+    ),
     gate("PriorityRequest", "ALPHA", false, "prioritize lease revocations when the server is overloaded"),
-    gate(
+    effective(
         "SetMemberLocalAddr",
         "ALPHA",
         false,

@@ -17,10 +17,9 @@ pub(super) struct Leftover {
     pub(super) value: Result<Value, String>,
 }
 
-/// Whether etcd 3.7 lacks the flag, or uses it only to tune TLS listeners, which Kvorum never has.
+/// Whether etcd 3.7 lacks the flag.
 pub(super) fn is_leftover(flag: &Flag) -> bool {
     matches!(flag.releases, Releases::Until36 | Releases::Only35 | Releases::Only36 | Releases::Former)
-        || matches!(flag.name, "cipher-suites" | "tls-min-version" | "tls-max-version")
 }
 
 impl Leftover {

@@ -26,9 +26,12 @@ pub use help::{help, usage};
 pub use markdown::markdown;
 pub use read::{Asked, Error, read, texts};
 pub use settings::{Note, Settings};
-pub use table::{SECTIONS, TLS_LATER, all, find};
+pub use table::{SECTIONS, all, find};
 pub use url::{HostUrl, Scheme};
 pub use value::{Kind, Value};
+
+#[expect(deprecated, reason = "this path was released")]
+pub use crate::types::TLS_LATER;
 
 /// One flag: what it is called, what it takes, and what it does here.
 #[derive(Clone, Copy, Debug)]

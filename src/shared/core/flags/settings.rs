@@ -15,6 +15,8 @@ pub struct Settings {
     given: BTreeMap<&'static str, Value>,
     from_file: bool,
     notes: Vec<Note>,
+    /// `client-transport-security.allowed-cn`, which has no flag.
+    pub(super) client_allowed_cn: Vec<String>,
 }
 
 /// Something to log once at the start.
@@ -150,6 +152,12 @@ impl Settings {
     /// Whether they come from a configuration file (then nothing else was read).
     pub fn from_file(&self) -> bool {
         self.from_file
+    }
+
+    /// The common names that client certificates may have. Only a configuration file can set them.
+    #[doc(hidden)]
+    pub fn client_allowed_cn(&self) -> &[String] {
+        &self.client_allowed_cn
     }
 
     /// Whether the flag was given at all, its default included.

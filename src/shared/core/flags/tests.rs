@@ -283,18 +283,7 @@ fn secrets_are_not_shown() {
 
 #[test]
 fn what_is_not_served_is_refused_unless_it_asks_for_nothing() {
-    for line in [
-        "--cert-file a",
-        "--client-cert-auth",
-        "--peer-auto-tls=true",
-        "--peer-cert-allowed-cn x",
-        "--cipher-suites TLS_AES_128_GCM_SHA256",
-        "--tls-min-version TLS1.3",
-        "--auth-token jwt,sign-method=RS256",
-        "--experimental-peer-skip-client-san-verification",
-        "--proxy on",
-        "--enable-v2",
-    ] {
+    for line in ["--proxy on", "--enable-v2"] {
         let error = problem(line, &[]);
         assert!(error.to_string().contains("is refused: "), "{line}: {error}");
         assert!(matches!(error, Error::Invalid(_)), "{line}");
@@ -310,7 +299,7 @@ fn what_is_not_served_is_refused_unless_it_asks_for_nothing() {
 #[test]
 fn what_has_no_effect_is_said_once_and_only_when_it_was_asked_for() {
     let given =
-        "--max-wals 9 --enable-pprof=false --discovery-fallback=proxy --feature-gates LeaseCheckpoint=true";
+        "--max-wals 9 --enable-pprof=false --discovery-fallback=proxy --feature-gates PriorityRequest=true";
     let notes = settings(given, &[]);
     let said: Vec<&str> = notes
         .notes()
@@ -320,7 +309,7 @@ fn what_has_no_effect_is_said_once_and_only_when_it_was_asked_for() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(said, ["discovery-fallback", "feature-gates=LeaseCheckpoint", "max-wals"]);
+    assert_eq!(said, ["discovery-fallback", "feature-gates=PriorityRequest", "max-wals"]);
 }
 
 #[test]
@@ -429,14 +418,8 @@ fn wrong_files() {
     ] {
         assert_eq!(from_file(text).expect_err(text), Error::Invalid(problem.to_owned()));
     }
-    for text in [
-        "client-transport-security: {cert-file: a}",
-        "peer-transport-security: {allowed-cn: [a]}",
-        "discovery-config: {client: {secure: {server-name: etcd.example.com}}}",
-    ] {
-        let error = from_file(text).expect_err(text).to_string();
-        assert!(error.contains("is refused: "), "{text}: {error}");
-    }
+    let error = from_file("discovery-config: {client: {secure: {server-name: a}}}").unwrap_err().to_string();
+    assert!(error.contains("is refused: "), "{error}");
     let notes = from_file("nmae: a").expect("unknown keys are passed over").notes().to_vec();
     assert_eq!(notes, [Note::KeyUnknown { key: "nmae".to_owned() }]);
 }

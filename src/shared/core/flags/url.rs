@@ -46,7 +46,7 @@ impl HostUrl {
         };
         let rest = rest.strip_prefix("//").unwrap_or(rest);
         let text_kept = format!("{}://{rest}", scheme.as_str());
-        if matches!(scheme, Scheme::Unix | Scheme::Unixs) {
+        if scheme.is_unix() {
             return Ok(HostUrl { text: text_kept, scheme, host: rest.to_owned(), port: 0 });
         }
         let (authority, path) = match rest.find(['/', '?', '#']) {
@@ -79,9 +79,19 @@ impl HostUrl {
         self.scheme
     }
 
-    /// A name or an address without brackets.
+    /// A name, an address without brackets, or the path of a Unix socket.
     pub fn host(&self) -> &str {
         &self.host
+    }
+
+    /// The name that the server's certificate must have. For a Unix socket it is the file name without `:port`,
+    /// as in etcd's client.
+    pub fn server_name(&self) -> &str {
+        if !self.scheme.is_unix() {
+            return &self.host;
+        }
+        let file = self.host.rsplit('/').next().unwrap_or_default();
+        file.rsplit_once(':').map_or(file, |(name, _)| name)
     }
 
     pub fn port(&self) -> u16 {
@@ -141,6 +151,14 @@ fn is_scheme(text: &str) -> bool {
 }
 
 impl Scheme {
+    pub fn is_tls(self) -> bool {
+        matches!(self, Scheme::Https | Scheme::Unixs)
+    }
+
+    pub fn is_unix(self) -> bool {
+        matches!(self, Scheme::Unix | Scheme::Unixs)
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Scheme::Http => "http",

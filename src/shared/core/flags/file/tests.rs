@@ -64,7 +64,6 @@ fn keys_without_effect_in_etcd_cause_a_warning() {
         "cert-file: a",
         "raft-read-timeout: 5s",
         "v2-deprecation: not-yet",
-        "tls-max-version: TLS1.3",
         "discovery-token: t",
         "discovery: http://a:1/t\ninitial-cluster: a=http://a:1",
         "experimental-corrupt-check-time: 5m",
@@ -84,7 +83,6 @@ fn variables_without_effect_in_etcd_cause_a_warning() {
     for (variable, value) in [
         ("ETCD_ENABLE_V2", "true"),
         ("ETCD_PROXY", "anything"),
-        ("ETCD_TLS_MIN_VERSION", "TLS1.3"),
         ("ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME", "1s"),
     ] {
         let asked = read(["--corrupt-check-time=2s".into()], [(variable.into(), value.into())]);
@@ -101,8 +99,8 @@ fn invalid_values_are_refused_by_name() {
         ("snapshot-count: '5'", r#"snapshot-count: "5": expected an integer, without quotes"#),
         ("snapshot-count: -1", r#"snapshot-count: "-1": expected 0 or more"#),
         ("kvorum-hold: 3", r#"kvorum-hold: "3": expected true or false"#),
-        ("Client-Transport-Security: {Cert-File: a}", "--cert-file=a is refused"),
-        ("client-transport-security: {allowed-cn: [a]}", "allowed-cn is refused"),
+        ("Client-Transport-Security: {Auto-TLS: a}", r#"auto-tls: "a": expected true or false"#),
+        ("client-transport-security: {allowed-cn: {a: b}}", "allowed-cn: expected"),
     ] {
         let error = from_file(text).expect_err(text).to_string();
         assert!(error.contains(expected), "{text}: {error}");

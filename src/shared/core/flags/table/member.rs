@@ -132,9 +132,7 @@ pub(super) const MEMBER: &[Flag] = &[
     Flag::bool("socket-reuse-address", "false")
         .accepted("set SO_REUSEADDR; Kvorum always sets it, so that a restarted member can bind its ports")
         .help("Set SO_REUSEADDR on listeners."),
-    Flag::bool("enable-grpc-gateway", "true")
-        .accepted("enable or disable the JSON gateway; Kvorum has none yet")
-        .help("Serve the JSON gateway."),
+    Flag::bool("enable-grpc-gateway", "true").help("Serve the JSON gateway."),
     Flag::duration("raft-read-timeout", "5s")
         .range("at least 5s")
         .accepted("set the peer read timeout; Kvorum derives it from the election timeout")

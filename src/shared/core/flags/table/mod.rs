@@ -11,8 +11,6 @@ mod serving;
 
 use super::{Flag, Group};
 
-pub use crate::types::TLS_LATER;
-
 /// The table, in the order of the help text.
 pub const SECTIONS: &[(Group, &[Flag])] = &[
     (Group::Usage, member::USAGE),

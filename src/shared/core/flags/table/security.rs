@@ -1,77 +1,57 @@
-//! TLS, auth and whom to let in.
+//! TLS, authentication and HTTP access flags.
 
-use super::TLS_LATER;
 use crate::flags::{Flag, Kind, Releases};
 
+const NO_SELF_CALLS: &str =
+    "authenticate the JSON gateway to the client port; Kvorum's gateway runs in process";
+
 pub(super) const SECURITY: &[Flag] = &[
-    Flag::text("cert-file", "").refused(TLS_LATER).help("Server certificate of the client port."),
-    Flag::text("key-file", "").refused(TLS_LATER).help("Private key file of the corresponding certificate."),
-    Flag::bool("client-cert-auth", "false").refused(TLS_LATER).help("Require client certificates."),
+    Flag::text("cert-file", "").help("Certificate for https and unixs client and metrics URLs."),
+    Flag::text("key-file", "").help("Private key for --cert-file."),
+    Flag::bool("client-cert-auth", "false")
+        .help("Require client certificates, and use their common name as the user name."),
     Flag::text("client-cert-file", "")
-        .refused(TLS_LATER)
+        .accepted(NO_SELF_CALLS)
         .help("Certificate for the server's own calls to its client port."),
-    Flag::text("client-key-file", "")
-        .refused(TLS_LATER)
-        .help("Private key file of the corresponding certificate."),
-    Flag::text("client-crl-file", "").refused(TLS_LATER).help("Revocation list for client certificates."),
+    Flag::text("client-key-file", "").accepted(NO_SELF_CALLS).help("Private key for --client-cert-file."),
+    Flag::text("client-crl-file", "").help("Revocation list for client certificates, DER or PEM."),
     Flag::list("client-cert-allowed-hostname", "")
-        .refused(TLS_LATER)
-        .help("Allowed host names in client certificates."),
-    Flag::text("trusted-ca-file", "").refused(TLS_LATER).help("CA of client certificates."),
-    Flag::bool("auto-tls", "false")
-        .refused(TLS_LATER)
-        .help("Generate a self-signed certificate for the client port."),
-    Flag::text("peer-cert-file", "").refused(TLS_LATER).help("Certificate of the peer port."),
-    Flag::text("peer-key-file", "")
-        .refused(TLS_LATER)
-        .help("Private key file of the corresponding certificate."),
-    Flag::bool("peer-client-cert-auth", "false").refused(TLS_LATER).help("Require peer certificates."),
-    Flag::text("peer-client-cert-file", "").refused(TLS_LATER).help("Certificate for calls to peers."),
-    Flag::text("peer-client-key-file", "")
-        .refused(TLS_LATER)
-        .help("Private key file of the corresponding certificate."),
-    Flag::text("peer-trusted-ca-file", "").refused(TLS_LATER).help("CA of peer certificates."),
+        .help("Accept only client certificates that are valid for one of these hosts."),
+    Flag::text("trusted-ca-file", "").help("CAs of client certificates. If set, clients must present one."),
+    Flag::bool("auto-tls", "false").help("Generate a self-signed certificate for the client port."),
+    Flag::text("peer-cert-file", "").help("Certificate for https and unixs peer URLs."),
+    Flag::text("peer-key-file", "").help("Private key for --peer-cert-file."),
+    Flag::bool("peer-client-cert-auth", "false").help("Require peer certificates."),
+    Flag::text("peer-client-cert-file", "")
+        .help("Certificate for dialing peers. Defaults to --peer-cert-file."),
+    Flag::text("peer-client-key-file", "").help("Private key for --peer-client-cert-file."),
+    Flag::text("peer-trusted-ca-file", "").help("CAs of peer certificates. If set, peers must present one."),
     Flag::list("peer-cert-allowed-cn", "")
-        .refused(TLS_LATER)
-        .help("Allowed common names in peer certificates."),
+        .help("Accept only peer certificates with one of these common names."),
     Flag::list("peer-cert-allowed-hostname", "")
-        .refused(TLS_LATER)
-        .help("Allowed host names in peer certificates."),
+        .help("Accept only peer certificates that are valid for one of these hosts."),
     Flag::bool("peer-auto-tls", "false")
-        .refused(TLS_LATER)
-        .help("Generate a self-signed certificate for the peer port."),
+        .help("Generate a self-signed certificate for the peer port, and do not verify peers."),
     Flag::uint("self-signed-cert-validity", "1")
-        .accepted("set the validity of self-signed certificates; Kvorum generates none yet")
+        .range("> 0")
         .help("Validity of self-signed certificates, in years."),
-    Flag::text("peer-crl-file", "").refused(TLS_LATER).help("Revocation list for peer certificates."),
+    Flag::text("peer-crl-file", "").help("Revocation list for peer certificates, DER or PEM."),
     Flag::bool("peer-skip-client-san-verification", "false")
         .releases(Releases::Since36)
-        .refused(TLS_LATER)
-        .help("Skip SAN verification of peer client certificates."),
-    Flag::list("cipher-suites", "").refused(TLS_LATER).help("Cipher suites of both ports."),
-    Flag::text("tls-min-version", "TLS1.2")
-        .range("TLS1.2 or TLS1.3")
-        .refused(TLS_LATER)
-        .help("Minimum TLS version."),
-    Flag::text("tls-max-version", "")
-        .range("TLS1.2 or TLS1.3")
-        .refused(TLS_LATER)
-        .help("Maximum TLS version."),
+        .help("Do not compare a peer's source address with the SANs of its certificate."),
+    Flag::list("cipher-suites", "")
+        .help("TLS 1.2 cipher suites. Those with CBC, RC4 or RSA key exchange are skipped."),
+    Flag::text("tls-min-version", "TLS1.2").range("TLS1.2 or TLS1.3").help("Minimum TLS version."),
+    Flag::text("tls-max-version", "").range("TLS1.2 or TLS1.3").help("Maximum TLS version."),
     Flag::new("cors", Kind::Origins, "*").help("Allowed CORS origins; * allows all."),
-    Flag::list("host-whitelist", "*").help("Allowed Host headers in HTTP requests; * or empty allows all."),
+    Flag::list("host-whitelist", "*")
+        .help("Allowed Host headers in HTTP requests without TLS; * or empty allows all."),
 ];
 
 pub(super) const AUTH: &[Flag] = &[
     Flag::text("auth-token", "simple")
-        .range("simple")
-        .refused("authentication is not supported yet; use the default, simple")
+        .range("simple, or jwt,sign-method=ALG,priv-key=FILE,pub-key=FILE,ttl=DURATION")
         .help("Kind of authentication token and its options."),
-    Flag::uint("bcrypt-cost", "10")
-        .range("4 to 31")
-        .accepted("set the bcrypt cost; Kvorum does not support authentication yet")
-        .help("bcrypt cost of password hashes."),
-    Flag::uint("auth-token-ttl", "300")
-        .range("seconds")
-        .accepted("set the token TTL; Kvorum does not support authentication yet")
-        .help("TTL of simple tokens, in seconds."),
+    Flag::uint("bcrypt-cost", "10").range("4 to 31").help("bcrypt cost of password hashes."),
+    Flag::uint("auth-token-ttl", "300").range("seconds").help("TTL of simple tokens, in seconds."),
 ];
