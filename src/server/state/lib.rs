@@ -5,5 +5,6 @@
 
 pub mod mvcc;
 pub mod lease;
+pub mod auth;
 pub mod apply;
 pub mod watch;

@@ -21,6 +21,7 @@ fn main() -> Result<()> {
     compiler.include_imports(true).include_source_info(true).open_files(FILES).map_err(Error::other)?;
     tonic_prost_build::configure()
         .bytes(".")
+        .codec_path("crate::codec::SmallBufferCodec")
         .skip_debug(SECRET_MESSAGES)
         .compile_fds(compiler.file_descriptor_set())?;
     let out_dir = PathBuf::from(std::env::var("OUT_DIR").map_err(Error::other)?);

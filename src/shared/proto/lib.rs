@@ -5,6 +5,8 @@
 
 #![allow(clippy::all, unreachable_pub)]
 
+mod codec;
+
 /// Key-value records (`mvccpb`).
 pub mod mvccpb {
     tonic::include_proto!("mvccpb");

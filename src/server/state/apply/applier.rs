@@ -15,8 +15,12 @@ use super::command::{Command, Envelope};
 use super::outcome::{Outcome, Rejection};
 use super::proposals::Proposals;
 use super::state::{Cluster, State};
+use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
 use crate::mvcc::{Event, IsAwaited, SOON_DONE_KEYS, WriteTxn};
+
+/// A command is long if it copies more users and roles than this, or checks more lease keys.
+const MAX_INLINE_AUTH_STEPS: usize = 1000;
 
 /// What applying one entry came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +62,15 @@ impl Applier {
             Command::Txn(op) => self.state.store().is_long_txn(op),
             Command::Lease(LeaseCommand::Revoke(id) | LeaseCommand::Expire { id, .. }) => {
                 self.state.leases().get(*id).is_some_and(|lease| lease.keys().len() > SOON_DONE_KEYS)
+            }
+            Command::Auth(command) => {
+                !matches!(**command, AuthCommand::Login(_))
+                    && self.state.auth().entry_count() > MAX_INLINE_AUTH_STEPS
+            }
+            Command::AsUser { identity, command } => {
+                self.is_long(command)
+                    || Policy::lease_check_cost(&self.state.auth(), &identity.user, command)
+                        > MAX_INLINE_AUTH_STEPS
             }
             _ => false,
         }
@@ -112,6 +125,7 @@ impl Applier {
             cluster: self.state.cluster(),
             proposals: self.proposals.clone(),
             leases: self.state.leases().without_keys(),
+            auth: self.state.auth(),
             space: self.state.store().freeze(),
         }
     }
@@ -122,6 +136,9 @@ impl Applier {
     /// What is wrong with the checkpoint; then nothing has changed.
     pub fn restore(&mut self, from: &mut dyn io::Read) -> Result<(), RestoreError> {
         let restored = Restored::read(from)?;
+        // The skipped entries may have revoked tokens. Permissions change first, because they guard the new keys.
+        self.state.sessions().clear();
+        self.state.set_auth(Arc::new(restored.auth));
         self.state.store().install(restored.space);
         let mut leases = restored.leases;
         if !leases.is_empty() {
@@ -144,14 +161,14 @@ impl Applier {
             return Err(Rejection::AlreadyApplied);
         }
         let cluster = self.state.cluster();
-        let command = &envelope.command;
+        let command = envelope.command.without_identity();
         if cluster.alarms.has(AlarmKind::Corrupt) && touches_keys(command) {
             return Err(Rejection::Corrupt);
         }
         if cluster.alarms.has(AlarmKind::NoSpace) && command.may_put() {
             return Err(Rejection::NoSpace);
         }
-        Ok(())
+        Ok(Policy::check_entry(&self.state, &envelope.command)?)
     }
 
     fn execute(
@@ -171,6 +188,8 @@ impl Applier {
             }
             Command::Txn(op) => self.write(|txn| Ok(Outcome::Txn(txn.txn(&op, &self.state, is_awaited)?))),
             Command::Lease(command) => self.execute_lease(index, term, command),
+            Command::Auth(command) => self.execute_auth(&command),
+            Command::AsUser { command, .. } => self.execute(index, term, *command, is_awaited),
             Command::Compact { revision, .. } => {
                 let done = self.write(|txn| {
                     txn.compact(revision)?;
@@ -235,6 +254,14 @@ impl Applier {
             LeaseCommand::Tick { elapsed, .. } => self.state.leases_mut().tick(term, elapsed),
         }
         Ok(Done { outcome, revision, events: Vec::new() })
+    }
+
+    fn execute_auth(&self, command: &AuthCommand) -> Result<Done, Rejection> {
+        let store = self.state.auth().apply(command)?;
+        // Revoke tokens first, so that no request pairs a revoked token with the new revision.
+        self.state.sessions().apply(command);
+        self.state.set_auth(store);
+        Ok(Done { outcome: Outcome::Applied, revision: self.state.store().revision(), events: Vec::new() })
     }
 
     fn revoke(&self, id: LeaseId) -> Result<Done, Rejection> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! checkpoint = "KVORUMCP", u32 version, section position, section cluster, section proposals,
-//!              section leases (since version 2), section records (any number), section end
+//!              sections leases and auth (since version 2), section records (any number), section end
 //! section    = u8 tag, u64 length of content, content, u32 CRC-32C of tag, length and content
 //!
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
@@ -13,6 +13,7 @@
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
 //! 5 end        u64 number of records in all, u64 number of their bytes
 //! 6 leases     the lease table (`lease::table`)
+//! 7 auth       users and roles: the protobuf message `command.AuthImage`
 //! ```
 //! Fixed integers are little-endian. Nothing follows the end section.
 //!
@@ -25,9 +26,11 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
+use prost::Message;
 
 use super::proposals::{Proposals, Run, WORDS};
 use super::state::Cluster;
+use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Frozen, HashKv, Rebuilt};
 
@@ -45,6 +48,7 @@ enum Tag {
     Records = 4,
     End = 5,
     Leases = 6,
+    Auth = 7,
 }
 
 impl Tag {
@@ -56,6 +60,7 @@ impl Tag {
             Tag::Records => "records",
             Tag::End => "end",
             Tag::Leases => "leases",
+            Tag::Auth => "auth",
         }
     }
 }
@@ -67,6 +72,7 @@ pub struct Checkpoint {
     pub(super) cluster: Arc<Cluster>,
     pub(super) proposals: Proposals,
     pub(super) leases: LeaseTable,
+    pub(super) auth: Arc<AuthStore>,
     pub(super) space: Frozen,
 }
 
@@ -93,6 +99,7 @@ impl Checkpoint {
         write_section(out, Tag::Proposals, &encode_proposals(&self.proposals))?;
         if self.cluster.feature_level > FeatureLevel::BASE {
             write_section(out, Tag::Leases, &self.leases.encode())?;
+            write_section(out, Tag::Auth, &self.auth.export().encode_to_vec())?;
         }
         let (mut records, mut bytes) = (0, 0);
         for (piece, count) in self.space.pieces() {
@@ -191,6 +198,7 @@ pub(super) struct Restored {
     pub(super) cluster: Cluster,
     pub(super) proposals: Proposals,
     pub(super) leases: LeaseTable,
+    pub(super) auth: AuthStore,
     pub(super) space: Rebuilt,
 }
 
@@ -204,12 +212,16 @@ impl Restored {
         let proposals = read_proposals(input.read_section(Tag::Proposals)?)
             .ok_or_else(|| content(Tag::Proposals, "wrong length".into()))?;
         let mut leases = LeaseTable::default();
+        let mut auth = AuthStore::default();
         if cluster.feature_level > FeatureLevel::BASE {
             leases = LeaseTable::decode(&input.read_section(Tag::Leases)?)
                 .ok_or_else(|| content(Tag::Leases, "invalid lease".into()))?;
+            auth = AuthImage::decode(input.read_section(Tag::Auth)?)
+                .map(AuthStore::import)
+                .map_err(|error| content(Tag::Auth, error.to_string()))?;
         }
         input.read_records(&mut space)?;
-        Ok(Restored { index, term, cluster, proposals, leases, space })
+        Ok(Restored { index, term, cluster, proposals, leases, auth, space })
     }
 }
 

@@ -26,6 +26,10 @@ impl Envelope {
             origin: self.id.origin.0,
             sequence: self.id.sequence,
             command: Some(to_proto(&self.command)),
+            identity: match &self.command {
+                Command::AsUser { identity, .. } => Some(identity.clone()),
+                _ => None,
+            },
         };
         Bytes::from(message.encode_to_vec())
     }
@@ -37,8 +41,11 @@ impl Envelope {
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let message: proto::Envelope = decode_strictly(bytes)?;
         let id = ProposalId { origin: MemberId(message.origin), sequence: message.sequence };
-        let command = message.command.ok_or_else(|| missing("command"))?;
-        Ok(Envelope { id, command: from_proto(command)? })
+        let mut command = from_proto(message.command.ok_or_else(|| missing("command"))?)?;
+        if let Some(identity) = message.identity {
+            command = Command::AsUser { identity, command: Box::new(command) };
+        }
+        Ok(Envelope { id, command })
     }
 }
 
@@ -95,6 +102,10 @@ fn to_proto(command: &Command) -> envelope::Command {
         Command::BumpRevision { by } => envelope::Command::BumpRevision(*by),
         Command::RaiseFeatureLevel(level) => envelope::Command::RaiseFeatureLevel(level.0),
         Command::Lease(command) => lease_to_proto(command),
+        Command::Auth(command) => {
+            envelope::Command::Auth(proto::AuthChange { auth_command: Some((**command).clone()) })
+        }
+        Command::AsUser { command, .. } => to_proto(command),
     }
 }
 
@@ -143,6 +154,9 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
             return Err(unknown("feature level", level));
         }
         envelope::Command::RaiseFeatureLevel(level) => Command::RaiseFeatureLevel(FeatureLevel(level)),
+        envelope::Command::Auth(change) => {
+            Command::Auth(Box::new(change.auth_command.ok_or_else(|| missing("auth command"))?))
+        }
         envelope::Command::LeaseGrant(op) => {
             Command::Lease(LeaseCommand::Grant { id: LeaseId(op.id), ttl: op.ttl })
         }

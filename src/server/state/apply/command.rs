@@ -7,6 +7,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
+use crate::auth::{self, AuthCommand, Identity};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{DeleteOp, Op, PutOp, TxnOp};
 
@@ -54,6 +55,12 @@ pub enum Command {
     /// Raises the cluster feature level. A lower level changes nothing.
     RaiseFeatureLevel(FeatureLevel),
     Lease(LeaseCommand),
+    Auth(Box<AuthCommand>),
+    /// A client's command, which is applied only if the user still has permission. It cannot be nested.
+    AsUser {
+        identity: Identity,
+        command: Box<Command>,
+    },
 }
 
 impl Command {
@@ -70,6 +77,16 @@ impl Command {
             Command::BumpRevision { .. } => "BumpRevision",
             Command::RaiseFeatureLevel(_) => "RaiseFeatureLevel",
             Command::Lease(command) => command.name(),
+            Command::Auth(command) => auth::command_name(command),
+            Command::AsUser { command, .. } => command.name(),
+        }
+    }
+
+    /// Returns the command inside [`Command::AsUser`], or else the command itself.
+    pub fn without_identity(&self) -> &Command {
+        match self {
+            Command::AsUser { command, .. } => command,
+            command => command,
         }
     }
 
@@ -78,6 +95,7 @@ impl Command {
         match self {
             Command::Put(_) | Command::Lease(LeaseCommand::Grant { .. }) => true,
             Command::Txn(op) => txn_puts(op),
+            Command::AsUser { command, .. } => command.may_put(),
             _ => false,
         }
     }
@@ -97,7 +115,8 @@ impl Command {
             | Command::SetClusterVersion(_)
             | Command::BumpRevision { .. } => FeatureLevel::BASE,
             Command::RaiseFeatureLevel(level) => (*level).max(FeatureLevel(1)),
-            Command::Lease(_) => FeatureLevel(1),
+            Command::Lease(_) | Command::Auth(_) => FeatureLevel(1),
+            Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),
         }
     }
 }

@@ -9,10 +9,13 @@ mod applier;
 mod proposals;
 mod state;
 mod checkpoint;
+mod image;
 
 pub use applier::{Applied, Applier};
 pub use checkpoint::{Checkpoint, RestoreError};
 pub use command::{Command, DecodeError, Envelope, ProposalId};
+#[doc(hidden)]
+pub use image::{Image, ImageBuilder};
 pub use outcome::{Outcome, Rejection};
 #[doc(hidden)]
 pub use proposals::WINDOW as PROPOSAL_WINDOW;

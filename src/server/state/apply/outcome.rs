@@ -3,6 +3,7 @@
 use kvorum_core::membership::{Alarm, Member};
 use kvorum_core::types::{LeaseId, Revision};
 
+use crate::auth::AuthError;
 use crate::mvcc::{self, DeleteResult, PutResult, TxnResult};
 
 /// The answer of the replicated state; the same on every member, but that what a write read may be left out where
@@ -58,6 +59,8 @@ pub enum Rejection {
     AlreadyApplied,
     #[error(transparent)]
     Membership(#[from] kvorum_core::membership::Refusal),
+    #[error(transparent)]
+    Auth(#[from] AuthError),
 }
 
 impl From<mvcc::Error> for Rejection {

@@ -7,8 +7,10 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, Alarms, Members};
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::auth::{AuthStore, Sessions};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Leases, Store};
 
@@ -41,6 +43,8 @@ pub struct State {
 struct Shared {
     store: Store,
     leases: RwLock<LeaseTable>,
+    auth: ArcSwap<AuthStore>,
+    sessions: Sessions,
     cluster: ArcSwap<Cluster>,
     applied: Mutex<(LogIndex, Term)>,
 }
@@ -50,6 +54,8 @@ impl State {
         let shared = Shared {
             store: Store::new(),
             leases: RwLock::default(),
+            auth: ArcSwap::default(),
+            sessions: Sessions::default(),
             cluster: ArcSwap::default(),
             applied: Mutex::default(),
         };
@@ -68,6 +74,35 @@ impl State {
 
     pub(super) fn leases_mut(&self) -> RwLockWriteGuard<'_, LeaseTable> {
         self.shared.leases.write()
+    }
+
+    /// Returns the current users and roles.
+    pub fn auth(&self) -> Arc<AuthStore> {
+        self.shared.auth.load_full()
+    }
+
+    pub(super) fn set_auth(&self, store: Arc<AuthStore>) {
+        self.shared.auth.store(store);
+    }
+
+    /// Returns the simple tokens that this member accepts.
+    #[doc(hidden)]
+    pub fn sessions(&self) -> &Sessions {
+        &self.shared.sessions
+    }
+
+    /// Extends a hash of the key space with the leases and the auth store. It omits the remaining TTLs, so the
+    /// hash of an idle cluster is stable.
+    #[doc(hidden)]
+    pub fn hash_leases_and_auth(&self, kv_hash: u32) -> u32 {
+        let mut leases: Vec<_> = self.leases().iter().map(|(id, lease)| [id.0, lease.ttl]).collect();
+        leases.sort_unstable();
+        let mut bytes: Vec<u8> = leases.into_iter().flatten().flat_map(i64::to_le_bytes).collect();
+        let auth = self.auth();
+        if !auth.is_unused() {
+            bytes.extend(auth.export().encode_to_vec());
+        }
+        crc32c::crc32c_append(kv_hash, &bytes)
     }
 
     pub fn members(&self) -> Arc<Members> {
