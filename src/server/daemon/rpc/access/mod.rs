@@ -1,0 +1,176 @@
+//! Authentication and authorization of client requests.
+//!
+//! [`Access::authenticate`] turns a token or a client certificate into a [`Caller`]. [`Access::authorize`] checks a
+//! request against its rule in `rules.rs`. A request type without a rule cannot be dispatched, so access is denied
+//! by default. [`Caller::sign`] attaches the user to a write, which every member checks again at apply.
+
+mod caller;
+mod http_routes;
+mod jwt;
+mod jwt_keys;
+mod login;
+mod options;
+mod rules;
+mod simple_token;
+mod workers;
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use http::header::AUTHORIZATION;
+use http::{Extensions, HeaderMap, HeaderName};
+use kvorum_core::clock::Clock;
+use kvorum_raft::Handle;
+use kvorum_state::apply::State;
+use kvorum_state::auth::AuthError;
+use kvorum_tls::PeerIdentity;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+pub(super) use self::caller::Caller;
+use self::caller::Credentials;
+use self::jwt::Jwt;
+pub use self::options::AuthOptions;
+use self::options::TokenKind;
+pub(super) use self::rules::Guarded;
+use self::workers::Workers;
+
+static TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// Marks a call from a gRPC gateway. The gateway's certificate does not identify its client (CVE-2018-16886).
+static GATEWAY_ACCEPT: HeaderName = HeaderName::from_static("grpcgateway-accept");
+
+/// How long a member tries to catch up with the leader before it denies a request.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+const TOKEN_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Access control for one member.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Access {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    options: AuthOptions,
+    handle: Handle,
+    state: State,
+    clock: Arc<dyn Clock>,
+    started: Instant,
+    // The queues are separate so that a flood of logins delays only other logins.
+    logins: Workers,
+    new_passwords: Workers,
+    signatures: Workers,
+}
+
+impl Access {
+    /// Must be called within the runtime that serves requests.
+    pub fn new(options: AuthOptions, handle: Handle, state: State, clock: Arc<dyn Clock>) -> Access {
+        let half_of_cpus =
+            std::thread::available_parallelism().map_or(1, |cpus| (cpus.get() / 2).clamp(1, 8));
+        let inner = Arc::new(Inner {
+            options,
+            handle,
+            state,
+            started: clock.now(),
+            clock: clock.clone(),
+            logins: Workers::new(half_of_cpus),
+            new_passwords: Workers::new(1),
+            signatures: Workers::new(1),
+        });
+        tokio::spawn(expire_tokens(Arc::downgrade(&inner), clock));
+        Access { inner }
+    }
+
+    /// Identifies the sender of a request. A token takes precedence over a certificate, even if it is invalid.
+    pub(super) async fn authenticate(&self, headers: &HeaderMap, extensions: &Extensions) -> Caller {
+        let credentials = match headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION)) {
+            Some(value) => {
+                let value = value.to_str().unwrap_or_default();
+                let token = value.strip_prefix("Bearer ").unwrap_or(value);
+                let credentials = match &self.inner.options.tokens {
+                    TokenKind::Simple => self.find_session(token).await,
+                    TokenKind::Jwt(jwt) => self.verify_jwt(jwt, token).await,
+                    TokenKind::Disabled => None,
+                };
+                credentials.unwrap_or(Credentials::InvalidToken)
+            }
+            None if self.inner.options.client_cert_auth && !headers.contains_key(&GATEWAY_ACCEPT) => {
+                extensions
+                    .get::<PeerIdentity>()
+                    .map_or(Credentials::None, |peer| Credentials::Certificate(peer.common_name.clone()))
+            }
+            None => Credentials::None,
+        };
+        Caller::new(self.inner.state.clone(), credentials)
+    }
+
+    /// Checks that the caller may make the request. Before it denies one, the member catches up with the leader,
+    /// because the permission may have just been granted through another member.
+    pub(super) async fn authorize(&self, caller: &Caller, request: &impl Guarded) -> Result<(), Status> {
+        if caller.check(request).is_ok() {
+            return Ok(());
+        }
+        Box::pin(self.catch_up()).await;
+        caller.check(request)
+    }
+
+    async fn find_session(&self, token: &str) -> Option<Credentials> {
+        let Inner { state, clock, started, options, .. } = &*self.inner;
+        let (digest, index) = simple_token::parse(token)?;
+        if index > state.applied().0 {
+            Box::pin(self.catch_up()).await;
+        }
+        let session = state.sessions().get(digest.as_ref())?;
+        let age = Duration::from_secs(unix_time().as_secs().saturating_sub(session.issued_at));
+        // Replaying the log must not revive a token that may have expired before this member started.
+        let max_age = options.token_ttl.saturating_add(clock.now() - *started);
+        (age <= max_age).then_some(Credentials::Session(session))
+    }
+
+    async fn verify_jwt(&self, jwt: &Arc<Jwt>, token: &str) -> Option<Credentials> {
+        if let Some(claims) = jwt.cached(token) {
+            return Some(Credentials::Jwt(claims));
+        }
+        let (jwt, token) = (jwt.clone(), token.to_owned());
+        let verified = Box::pin(self.inner.signatures.run(move || jwt.verify(&token))).await.ok()?;
+        verified.inspect_err(|reason| tracing::debug!(reason, "rejected a JWT")).ok().map(Credentials::Jwt)
+    }
+
+    /// Waits briefly for committed entries to be applied. If that fails, the local state decides.
+    async fn catch_up(&self) {
+        tokio::select! {
+            _ = self.inner.handle.read_index() => {}
+            () = self.inner.clock.sleep(CATCH_UP_TIMEOUT) => {}
+        }
+    }
+}
+
+async fn expire_tokens(access: Weak<Inner>, clock: Arc<dyn Clock>) {
+    loop {
+        clock.sleep(TOKEN_EXPIRY_INTERVAL).await;
+        let Some(access) = access.upgrade() else { return };
+        access.state.sessions().expire(clock.now().into_std(), access.options.token_ttl);
+    }
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns etcd's code and text for the error.
+pub(super) fn auth_status(error: AuthError) -> Status {
+    use AuthError::*;
+    let code = match error {
+        RootUserNotFound | RootRoleNotGranted | UserExists | UserNotFound | RoleExists | RoleNotFound
+        | RoleNotGranted | PermissionNotGranted | NotEnabled => Code::FailedPrecondition,
+        UserEmpty | RoleEmpty | AuthFailed | PermissionNotGiven | InvalidManagement | OldRevision => {
+            Code::InvalidArgument
+        }
+        PermissionDenied => Code::PermissionDenied,
+        InvalidToken => Code::Unauthenticated,
+        NoPasswordUser => return Status::unknown(format!("auth: {error}")),
+    };
+    Status::new(code, format!("etcdserver: {error}"))
+}
