@@ -12,6 +12,7 @@ pub(crate) mod call;
 pub(crate) mod clocks;
 pub(crate) mod cluster;
 pub(crate) mod edit;
+pub(crate) mod gateway;
 pub(crate) mod history;
 pub(crate) mod load;
 pub(crate) mod member;

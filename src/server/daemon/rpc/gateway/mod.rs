@@ -1,0 +1,125 @@
+//! The JSON gateway: the etcd v3 API over plain HTTP and WebSocket.
+//!
+//! The gateway transcodes each request into an in-process call on the gRPC router, so both protocols share the
+//! handlers, the access check and the metrics. For example, `POST /v3/kv/range {"key":"Zm9v"}` becomes
+//! `/etcdserverpb.KV/Range`. A stream is a sequence of JSON objects in each direction.
+
+mod call;
+mod decode;
+mod encode;
+mod metadata;
+mod split;
+mod table;
+mod websocket;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::any;
+use futures::{StreamExt, stream};
+use http::{HeaderValue, Method, StatusCode, header};
+use kvorum_telemetry::http_guard::plain;
+use kvorum_tls::PeerIdentity;
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Status};
+
+use self::call::{Gateway, Reply};
+use self::encode::Envelope;
+use self::metadata::Metadata;
+pub use self::table::ROUTES;
+use self::table::Route;
+
+const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
+const COMMON_NAME_IGNORED: &str =
+    "CommonName of client sending a request against gateway will be ignored and not used as expected\n";
+
+pub(super) struct Options {
+    /// The size limit for a gRPC request message.
+    pub(super) message_bytes_max: usize,
+    /// The limit on concurrent calls by all gateway clients together, as in etcd. Zero means no limit.
+    pub(super) calls_max: u32,
+    /// Ends all streams when cancelled.
+    pub(super) draining: CancellationToken,
+    /// Returns whether a certificate's common name currently identifies a gRPC user. The gateway accepts only
+    /// tokens, so it rejects such certificates rather than ignore them.
+    pub(super) rejects_common_name: Arc<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// Returns the routes under `/v3` and `/v3beta`, which call the services of `grpc`.
+pub(super) fn routes(grpc: Router, options: Options) -> Router {
+    // Clients produce `//v3` by appending a path to an endpoint with a trailing slash.
+    ["/v3/", "/v3/{*path}", "//v3/{*path}", "/v3beta/", "/v3beta/{*path}"]
+        .into_iter()
+        .fold(Router::new(), |router, path| router.route(path, any(serve)))
+        .route("/v3", any(Redirect::temporary("/v3/")))
+        .with_state(Arc::new(Gateway::new(grpc, options)))
+}
+
+async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
+    let identity = request.extensions().get::<PeerIdentity>();
+    if identity.is_some_and(|peer| !peer.common_name.is_empty()) && (gateway.options.rejects_common_name)() {
+        return plain(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
+    }
+    let path = request.uri().path();
+    if path.contains("//") {
+        return Redirect::temporary(&path.replace("//", "/")).into_response();
+    }
+    let result = match table::find(path) {
+        None => Err(Status::not_found("Not Found")),
+        Some(route) if websocket::is_upgrade(request.headers()) => {
+            websocket::upgrade(gateway, route, request).await
+        }
+        Some(route) if request.method() == Method::POST => post(&gateway, route, request).await,
+        Some(_) => Err(Status::unimplemented("Method Not Allowed")),
+    };
+    result.unwrap_or_else(|status| error_response(&status, Envelope::Unary))
+}
+
+async fn post(gateway: &Gateway, route: &'static Route, request: Request) -> Result<Response, Status> {
+    let metadata = Metadata::parse(request.headers())?;
+    let mut input = gateway.input(route, request.into_body().into_data_stream().boxed());
+    let first = input.next_frame().await;
+    if !route.method.is_client_streaming() {
+        input.discard_rest().await;
+    }
+    let envelope = Envelope::of(&route.method);
+    let result = match gateway.call(route, metadata, input.into_body(first?)).await {
+        Ok(reply) => respond(reply, envelope).await,
+        Err(status) => Err(status),
+    };
+    Ok(result.unwrap_or_else(|status| error_response(&status, envelope)))
+}
+
+/// Waits for the first message, because an error before it determines the HTTP status.
+async fn respond(mut reply: Reply, envelope: Envelope) -> Result<Response, Status> {
+    let headers = std::mem::take(&mut reply.headers);
+    let first = reply.next_json().await?;
+    let body = match envelope {
+        Envelope::Unary => {
+            // The call's status follows its message.
+            reply.next_json().await?;
+            Body::from(first.unwrap_or_default())
+        }
+        // Each item becomes one HTTP chunk. Clients such as etcd3gw parse a chunk at a time.
+        Envelope::Stream => {
+            Body::from_stream(stream::iter(first).chain(reply.into_stream()).map(Ok::<_, Infallible>))
+        }
+    };
+    Ok((headers, JSON, body).into_response())
+}
+
+fn error_response(status: &Status, envelope: Envelope) -> Response {
+    let mut response =
+        (encode::http_status(status.code()), JSON, encode::error(status, envelope)).into_response();
+    if status.code() == Code::Unauthenticated
+        && envelope == Envelope::Unary
+        && let Ok(challenge) = HeaderValue::from_str(status.message())
+    {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+    }
+    response
+}
