@@ -5,7 +5,8 @@ pub mod feature;
 pub mod reason;
 pub mod clock;
 pub mod dial;
-mod number;
+#[doc(hidden)]
+pub mod number;
 #[doc(hidden)]
 pub mod yaml;
 pub mod flags;

@@ -1,6 +1,7 @@
 //! Durations as Go's flags write them: `1h30m`, `250ms`, `-1.5s`.
 
 use std::fmt;
+use std::str::FromStr;
 use std::time::Duration;
 
 /// A signed number of nanoseconds, read and printed in Go's notation.
@@ -18,42 +19,54 @@ impl GoDuration {
         u64::try_from(self.nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
     }
 
-    /// Reads Go's notation; None when it is not in that notation or does not fit.
+    /// Returns `None` if the text is invalid or overflows. [`str::parse`] also returns the reason.
     pub fn parse(text: &str) -> Option<GoDuration> {
-        let (negative, mut rest) = match text.as_bytes().first()? {
-            b'-' => (true, &text[1..]),
-            b'+' => (false, &text[1..]),
-            _ => (false, text),
-        };
-        if rest == "0" {
-            return Some(GoDuration { nanos: 0 });
-        }
-        if rest.is_empty() {
-            return None;
-        }
-        let mut nanos = 0_i64;
-        while !rest.is_empty() {
-            let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
-            let (number, after) = rest.split_at(digits);
-            let letters = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
-            let (unit, after) = after.split_at(letters);
-            let (_, scale) = UNITS.iter().find(|(name, _)| *name == unit)?;
-            nanos = nanos.checked_add(scaled(number, *scale)?)?;
-            rest = after;
-        }
-        Some(GoDuration { nanos: if negative { -nanos } else { nanos } })
+        text.parse().ok()
     }
 }
 
-/// `number` times `scale`, exact in its whole part.
+impl FromStr for GoDuration {
+    /// The error text of Go's `time.ParseDuration`.
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<GoDuration, String> {
+        let invalid = || format!("time: invalid duration {text:?}");
+        let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
+        match rest {
+            "0" => return Ok(GoDuration { nanos: 0 }),
+            "" => return Err(invalid()),
+            _ => {}
+        }
+        let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+        let mut nanos = 0_i64;
+        while !rest.is_empty() {
+            let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
+            let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
+            let scale = match UNITS.iter().find(|(name, _)| *name == unit) {
+                _ if matches!(number, "" | ".") => return Err(invalid()),
+                Some((_, scale)) => *scale,
+                None if unit.is_empty() => return Err(format!("time: missing unit in duration {text:?}")),
+                None => return Err(format!("time: unknown unit {unit:?} in duration {text:?}")),
+            };
+            nanos = scaled(number, scale).and_then(|part| nanos.checked_add(part)).ok_or_else(invalid)?;
+            rest = after;
+        }
+        Ok(GoDuration { nanos: if text.starts_with('-') { -nanos } else { nanos } })
+    }
+}
+
+/// Multiplies a decimal number by `scale`, rounding down.
 fn scaled(number: &str, scale: f64) -> Option<i64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
+    if fraction.contains('.') {
         return None;
     }
     let whole: i64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let part: f64 = if fraction.is_empty() { 0.0 } else { format!("0.{fraction}").parse().ok()? };
-    whole.checked_mul(scale as i64)?.checked_add((part * scale) as i64)
+    // Later digits are below a nanosecond. Integer arithmetic keeps `1.001s` exact.
+    let fraction = &fraction[..fraction.len().min(18)];
+    let part: i128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
+    let part = part * scale as i128 / 10_i128.pow(fraction.len() as u32);
+    whole.checked_mul(scale as i64)?.checked_add(part as i64)
 }
 
 impl From<Duration> for GoDuration {
@@ -92,5 +105,30 @@ fn decimal(nanos: u64, unit: u64) -> String {
     match fraction.trim_end_matches('0') {
         "" => (nanos / unit).to_string(),
         fraction => format!("{}.{fraction}", nanos / unit),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formatting_round_trips() {
+        for text in ["0s", "7ns", "1.5µs", "301.443846ms", "-1.5s", "1m30s", "1h0m0s"] {
+            assert_eq!(text.parse::<GoDuration>().unwrap().to_string(), text);
+        }
+    }
+
+    #[test]
+    fn errors_match_go() {
+        for (text, expected) in [
+            ("1", r#"time: missing unit in duration "1""#),
+            ("x", r#"time: invalid duration "x""#),
+            (".s", r#"time: invalid duration ".s""#),
+            ("3000000h", r#"time: invalid duration "3000000h""#),
+            ("5y", r#"time: unknown unit "y" in duration "5y""#),
+        ] {
+            assert_eq!(text.parse::<GoDuration>().unwrap_err(), expected);
+        }
     }
 }
