@@ -1,17 +1,14 @@
 //! One method for each call of the etcd v3 API that we use.
 
 use bytes::Bytes;
-use futures::FutureExt;
 use kvorum_core::types::{LogIndex, MEMBERSHIP_HEADER, MemberId, Revision};
 use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 use tokio::time::Instant;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic_prost::ProstCodec;
 
+use super::Client;
 use super::error::Error;
-use super::exchange::{Call, Repeat, answered, within};
-use super::{Client, Endpoint};
+use super::exchange::{Call, Repeat, within};
 
 /// Whether a read is confirmed by the leader or answered by the member that is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,18 +112,13 @@ impl Client {
 
     /// All raised alarms.
     pub async fn alarms(&self) -> Result<pb::AlarmResponse, Error> {
-        self.alarm(&pb::AlarmRequest::default()).await
+        self.call(&pb::AlarmRequest::default()).await
     }
 
     /// Clears one alarm and answers with what was cleared.
     pub async fn disarm(&self, alarm: &pb::AlarmMember) -> Result<pb::AlarmResponse, Error> {
         let action = pb::alarm_request::AlarmAction::Deactivate.into();
-        self.alarm(&pb::AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm }).await
-    }
-
-    /// Raising and clearing an alarm twice changes nothing.
-    async fn alarm(&self, request: &pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
-        self.unary("/etcdserverpb.Maintenance/Alarm", request, Repeat::Safe, None).await
+        self.call(&pb::AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm }).await
     }
 
     /// Has one member give room back to its disk: ask it with [`Client::only`].
@@ -166,33 +158,19 @@ impl Client {
 
     /// The same answer as [`Client::range`], sent by the server in pieces and joined here.
     pub async fn range_stream(&self, request: &pb::RangeRequest) -> Result<pb::RangeResponse, Error> {
-        self.check_size(request)?;
         let deadline = Instant::now().checked_add(self.timeouts.call);
-        self.sign_in(deadline).await?;
-        let whole = self.at_next(|endpoint| self.range_stream_at(endpoint, request).boxed());
-        within(deadline, whole).await.unwrap_or_else(|| Err(self.too_late(None, true)))
+        let collect = async {
+            let mut stream = self.server_stream("/etcdserverpb.KV/RangeStream", request).await?;
+            let mut whole = pb::RangeResponse::default();
+            while let Some(pb::RangeStreamResponse { range_response }) = stream.next().await.transpose()? {
+                join(&mut whole, range_response.unwrap_or_default());
+            }
+            Ok(whole)
+        };
+        within(deadline, collect).await.unwrap_or_else(|| Err(self.too_late(None, true)))
     }
 
-    async fn range_stream_at(
-        &self,
-        endpoint: &Endpoint,
-        request: &pb::RangeRequest,
-    ) -> Result<pb::RangeResponse, Error> {
-        let mut grpc = self.open(endpoint).await?;
-        let path = PathAndQuery::from_static("/etcdserverpb.KV/RangeStream");
-        let codec = ProstCodec::<pb::RangeRequest, pb::RangeStreamResponse>::new();
-        let mut request = tonic::Request::new(request.clone());
-        self.add_token(request.metadata_mut());
-        let fail = |status: tonic::Status| answered(endpoint, &status);
-        let mut stream = grpc.server_streaming(request, path, codec).await.map_err(fail)?.into_inner();
-        let mut whole = pb::RangeResponse::default();
-        while let Some(piece) = stream.message().await.map_err(fail)? {
-            join(&mut whole, piece.range_response.unwrap_or_default());
-        }
-        Ok(whole)
-    }
-
-    async fn unary<Q, A>(
+    pub(super) async fn unary<Q, A>(
         &self,
         path: &'static str,
         request: &Q,

@@ -1,24 +1,23 @@
 //! One endpoint: the text a user wrote, the address it means, its one HTTP/2 connection.
 
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Uri;
+use kvorum_core::flags::HostUrl;
 use parking_lot::Mutex;
 use tonic::transport::Channel;
+use tower::ServiceExt;
 
 use super::dial::{Connector, Dialer, Stream};
 use super::error::Error;
+use super::exchange::unreachable;
+use super::http_client::Route;
 use super::last_words::LastWords;
 use super::tls::Protocol;
 
 /// How long an endpoint that could not be reached is passed over while others are at hand.
 const PASSED_OVER: Duration = Duration::from_secs(1);
-
-/// Servers end connections that are pinged more often than every five seconds.
-const KEEPALIVE: Duration = Duration::from_secs(10);
-const KEEPALIVE_ANSWER: Duration = Duration::from_secs(6);
 
 /// Large answers must not wait for window updates.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -28,7 +27,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Address {
     Tcp { host: String, port: u16, tls: bool },
-    Unix { path: String },
+    Unix { path: String, tls: bool },
 }
 
 impl Address {
@@ -41,8 +40,34 @@ impl Address {
         }
     }
 
+    /// Returns the scheme and authority for request URIs. etcd ignores client certificates unless this is `https`.
+    pub(super) fn origin(&self) -> String {
+        format!("{}://{}", if self.is_tls() { "https" } else { "http" }, self.authority())
+    }
+
+    /// Returns the name to verify in the certificate. For a socket, etcd uses the file name without `:PORT`.
+    pub(super) fn host(&self) -> &str {
+        match self {
+            Address::Tcp { host, .. } => host,
+            Address::Unix { path, .. } => {
+                let file = path.rsplit_once('/').map_or(path.as_str(), |(_, file)| file);
+                file.rsplit_once(':').map_or(file, |(host, _)| host)
+            }
+        }
+    }
+
     pub(super) fn is_tls(&self) -> bool {
-        matches!(self, Address::Tcp { tls: true, .. })
+        matches!(self, Address::Tcp { tls: true, .. } | Address::Unix { tls: true, .. })
+    }
+}
+
+impl From<&HostUrl> for Address {
+    fn from(url: &HostUrl) -> Address {
+        let (host, tls) = (url.host().to_owned(), url.scheme().is_tls());
+        match url.scheme().is_unix() {
+            true => Address::Unix { path: host, tls },
+            false => Address::Tcp { host, port: url.port(), tls },
+        }
     }
 }
 
@@ -51,6 +76,7 @@ impl Address {
 pub struct Endpoint {
     text: Arc<str>,
     address: Address,
+    uri: Uri,
     dialer: Dialer,
     channel: Channel,
     last_words: LastWords,
@@ -70,22 +96,27 @@ impl Endpoint {
     pub(super) fn parse(text: &str, dialer: &Dialer) -> Result<Endpoint, Error> {
         let text = text.trim();
         let bad = |reason: String| Error::BadEndpoint { endpoint: text.to_owned(), reason };
-        let address = parse_address(text, dialer.tls.by_default).map_err(bad)?;
-        // Servers that see no https here pass over the client's certificate.
-        let scheme = if address.is_tls() { "https" } else { "http" };
-        let uri = format!("{scheme}://{}", address.authority());
-        let uri: Uri = uri.parse().map_err(|error| bad(format!("{error}")))?;
-        let last_words = LastWords::default();
-        let connector =
-            Connector { address: address.clone(), dialer: dialer.clone(), last_words: last_words.clone() };
-        let channel = tonic::transport::Endpoint::from(uri)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE_ANSWER)
+        let address = parse_address(text, dialer.tls.by_default()).map_err(bad)?;
+        let uri: Uri = address.origin().parse().map_err(|error| bad(format!("{error}")))?;
+        Ok(Endpoint::new(text.into(), address, uri, dialer.clone()))
+    }
+
+    /// Returns the same endpoint with other settings and no connection.
+    pub(super) fn with_dialer(&self, dialer: &Dialer) -> Endpoint {
+        Endpoint::new(self.text.clone(), self.address.clone(), self.uri.clone(), dialer.clone())
+    }
+
+    fn new(text: Arc<str>, address: Address, uri: Uri, dialer: Dialer) -> Endpoint {
+        let connector = Connector::new(address.clone(), dialer.clone(), Protocol::Http2);
+        let last_words = connector.last_words.clone();
+        let mut builder = tonic::transport::Endpoint::from(uri.clone())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .connect_with_connector_lazy(connector);
-        let (text, dialer) = (text.into(), dialer.clone());
-        Ok(Endpoint { text, address, dialer, channel, last_words, standing: Arc::default() })
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        if let Some((interval, timeout)) = dialer.pings {
+            builder = builder.http2_keep_alive_interval(interval).keep_alive_timeout(timeout);
+        }
+        let channel = builder.connect_with_connector_lazy(connector);
+        Endpoint { text, address, uri, dialer, channel, last_words, standing: Arc::default() }
     }
 
     /// The endpoint as the user wrote it.
@@ -93,13 +124,17 @@ impl Endpoint {
         &self.text
     }
 
-    pub(super) fn address(&self) -> &Address {
-        &self.address
+    /// Returns the route for HTTP/1 requests, which do not depend on the gRPC connection.
+    pub(super) fn http_route(&self) -> Route {
+        let connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http1);
+        Route { connector, behind_proxy: None }
     }
 
-    /// A connection of its own for HTTP/1.
-    pub(super) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
-        self.dialer.dial(&self.address, Protocol::Http1).await
+    /// Opens a separate HTTP/2 connection. Returns it with the origin for its requests.
+    pub(super) async fn dial(&self) -> Result<(Box<dyn Stream>, String), Error> {
+        let connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http2);
+        let stream = connector.oneshot(self.uri.clone()).await.map_err(|error| unreachable(self, &error))?;
+        Ok((Box::new(stream.into_inner()), self.address.origin()))
     }
 
     pub(super) fn channel(&self) -> Channel {
@@ -133,17 +168,18 @@ impl Endpoint {
     }
 }
 
-/// `host:port`, `http://host:port[/...]`, `https://...`, `unix:path`, `unix://path`, `unix:///path`.
+/// Parses `HOST:PORT`, `http[s]://HOST:PORT[/...]`, `unix[s]:PATH` or `unix[s]://PATH`.
 pub(super) fn parse_address(text: &str, tls_by_default: bool) -> Result<Address, String> {
-    if let Some(path) = text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")) {
-        return Ok(Address::Unix { path: path.to_owned() });
+    if let Some((scheme @ ("unix" | "unixs"), path)) = text.split_once(':') {
+        let path = path.strip_prefix("//").unwrap_or(path).to_owned();
+        return Ok(Address::Unix { path, tls: scheme == "unixs" });
     }
     let (tls, rest) = match text.split_once("://") {
         None => (tls_by_default, text),
         Some(("http", rest)) => (false, rest),
         Some(("https", rest)) => (true, rest),
         Some((scheme, _)) => {
-            return Err(format!("unsupported scheme {scheme:?}; use http, https or unix"));
+            return Err(format!("unsupported scheme {scheme:?}; use http, https, unix or unixs"));
         }
     };
     let authority = rest.split('/').next().unwrap_or_default();

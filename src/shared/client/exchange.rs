@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_core::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER};
+use kvorum_tls::explain;
 use prost::Message;
 use tokio::time::Instant;
 use tonic::client::Grpc;
@@ -20,11 +21,10 @@ use super::Client;
 use super::endpoint::Endpoint;
 use super::error::{Code, Error};
 use super::state::ServerState;
-use super::tls::explain;
 
 /// Attempts of one call that only reads; between rounds over the endpoints lies [`RETRY_AFTER`].
 const ATTEMPTS_MAX: usize = 100;
-const RETRY_AFTER: Duration = Duration::from_millis(25);
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// Whether a member may see the request a second time.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -280,7 +280,9 @@ pub(super) fn answered(endpoint: &Endpoint, status: &tonic::Status) -> Error {
     Error::Answered { endpoint: endpoint.text().to_owned(), code, text, reason }
 }
 
-fn root<'a>(mut error: &'a (dyn std::error::Error + 'static)) -> &'a (dyn std::error::Error + 'static) {
+pub(super) fn root<'a>(
+    mut error: &'a (dyn std::error::Error + 'static),
+) -> &'a (dyn std::error::Error + 'static) {
     while let Some(deeper) = error.source() {
         error = deeper;
     }

@@ -3,16 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use http::Method;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 
 use super::error::Error;
 use super::{Client, Endpoint};
-
-/// No answer of these paths is larger; a stray server must not fill our memory.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
 
 /// An HTTP answer, whatever its code.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,37 +91,16 @@ impl Client {
     }
 }
 
-/// One request on a connection of its own: these paths must answer while the gRPC connection is in trouble.
 async fn exchange(endpoint: &Endpoint, method: Method, path: &str) -> Result<HttpAnswer, Error> {
-    let stream = endpoint.connect().await.map_err(|error| {
-        endpoint.note_failed();
-        Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: error.to_string() }
-    })?;
     let fail =
         |reason: String| Error::Http { endpoint: endpoint.text().to_owned(), path: path.to_owned(), reason };
-    let request = http::Request::builder()
-        .method(method)
-        .uri(path)
-        .header(http::header::HOST, endpoint.address().authority())
-        .body(Empty::<Bytes>::new())
-        .map_err(|error| fail(error.to_string()))?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| fail(error.to_string()))?;
-    let exchange = async {
-        let answer = sender.send_request(request).await.map_err(|error| fail(error.to_string()))?;
-        let code = answer.status().as_u16();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(|error| fail(error.to_string()))?
-            .to_bytes();
-        Ok(HttpAnswer { code, body })
-    };
-    // The connection does the sending while the exchange waits; it never ends before the answer is whole.
-    tokio::pin!(exchange);
-    tokio::select! {
-        answer = &mut exchange => answer,
-        _ = connection => exchange.await,
+    let request = http::Request::builder().method(method).uri(path).body(Bytes::new());
+    match endpoint.http_route().send(request.map_err(|error| fail(error.to_string()))?).boxed().await {
+        Ok(response) => Ok(HttpAnswer { code: response.status().as_u16(), body: response.into_body() }),
+        Err(error) if error.is_connect => {
+            endpoint.note_failed();
+            Err(Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: error.reason })
+        }
+        Err(error) => Err(fail(error.reason)),
     }
 }

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use hyper_util::client::legacy::connect::{Connected, Connection};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -23,13 +24,21 @@ impl LastWords {
     /// Listens to another connection, and forgets the one before.
     pub(super) fn of(&self, stream: Box<dyn Stream>) -> Heard {
         *self.0.lock() = None;
-        Heard { stream, words: self.clone() }
+        Heard { stream, words: self.clone(), is_proxied: false }
     }
 }
 
 pub(super) struct Heard {
     stream: Box<dyn Stream>,
     words: LastWords,
+    /// Whether the other end is an HTTP proxy, which needs absolute URLs.
+    pub is_proxied: bool,
+}
+
+impl Connection for Heard {
+    fn connected(&self) -> Connected {
+        Connected::new().proxy(self.is_proxied)
+    }
 }
 
 impl Heard {

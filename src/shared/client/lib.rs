@@ -1,9 +1,7 @@
-//! The few server calls that operator, ctl and tests need: choose an endpoint, send once, say what came back.
+//! The etcd v3 client of the operator, kvorumctl and the tests.
 //!
-//! A [`Client`] spreads its calls over its endpoints in turn and goes on to the next one when an
-//! endpoint cannot be reached, for then nothing was sent. What a member may have begun to do is never
-//! sent again; calls that only read are. It holds no opinion on what the answers mean: that is for
-//! the callers.
+//! A [`Client`] balances calls over its endpoints round-robin and skips unreachable ones. Once a member may have
+//! received a request, the client retries it only if it is idempotent.
 
 mod calls;
 mod dial;
@@ -11,10 +9,14 @@ mod endpoint;
 mod error;
 mod exchange;
 mod http;
+mod http_client;
+mod keep_alive;
 mod last_words;
 mod names;
 mod state;
+mod stream;
 mod tls;
+mod unary;
 mod user;
 mod watch;
 
@@ -27,13 +29,19 @@ pub use dial::{Stream, dial};
 pub use endpoint::Endpoint;
 pub use error::{Code, Error};
 pub use http::{Health, HttpAnswer};
+#[doc(hidden)]
+pub use http_client::HttpClient;
+pub use keep_alive::KeepAlive;
 pub use names::{Names, SrvTarget};
 pub use state::{Agreement, Compared, Link, Measured, MemberState, ServerState, Waiting};
+pub use stream::ResponseStream;
 pub use tls::{Identity, Protocol, Tls};
+pub use unary::UnaryRequest;
 pub use user::User;
 pub use watch::WatchStream;
 
-use dial::Dialer;
+use dial::{Dialer, PING_INTERVAL_MIN};
+use tls::TlsSource;
 use user::SignIn;
 
 /// Without this limit a careless caller would meet the server's, which answers less clearly.
@@ -96,7 +104,27 @@ impl Client {
         E: IntoIterator,
         E::Item: AsRef<str>,
     {
-        let dialer = Dialer { names, timeout: timeouts.dial, tls: Arc::new(tls) };
+        Client::new(TlsSource::Settings(Arc::new(tls)), names, endpoints, timeouts)
+    }
+
+    /// Creates a client for the HTTP routes of a member's peer URLs.
+    #[doc(hidden)]
+    pub fn connect_to_peer(
+        names: Names,
+        tls: kvorum_tls::Connector,
+        urls: impl IntoIterator<Item: AsRef<str>>,
+        timeouts: Timeouts,
+    ) -> Result<Client, Error> {
+        Client::new(TlsSource::Shared(tls), names, urls, timeouts)
+    }
+
+    fn new(
+        tls: TlsSource,
+        names: Names,
+        endpoints: impl IntoIterator<Item: AsRef<str>>,
+        timeouts: Timeouts,
+    ) -> Result<Client, Error> {
+        let dialer = Dialer::new(names, tls, timeouts.dial);
         let endpoints: Result<Vec<_>, _> =
             endpoints.into_iter().map(|text| Endpoint::parse(text.as_ref(), &dialer)).collect();
         let endpoints = endpoints?;
@@ -142,6 +170,24 @@ impl Client {
         self
     }
 
+    /// Sets the interval and timeout of HTTP/2 pings. The interval is at least 10 s, and zero disables pings.
+    pub fn with_keepalive(mut self, interval: Duration, timeout: Duration) -> Client {
+        let is_enabled = !interval.is_zero() && !timeout.is_zero();
+        self.dialer.pings = is_enabled.then_some((interval.max(PING_INTERVAL_MIN), timeout));
+        self.reconnect()
+    }
+
+    /// Verifies server certificates for `name` instead of each endpoint's host.
+    pub fn with_server_name(mut self, name: &str) -> Client {
+        self.dialer.server_name = Some(name.into());
+        self.reconnect()
+    }
+
+    fn reconnect(mut self) -> Client {
+        self.endpoints = self.endpoints.iter().map(|endpoint| endpoint.with_dialer(&self.dialer)).collect();
+        self
+    }
+
     /// The endpoints as they were given.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.endpoints.iter().map(Endpoint::text)
@@ -163,6 +209,16 @@ impl Client {
             turn: Arc::default(),
             ..self.clone()
         })
+    }
+
+    /// Connects to the next endpoint for a caller with its own HTTP/2 client, such as a load generator.
+    /// Returns the connection, and the origin and credential headers for its requests.
+    #[doc(hidden)]
+    pub async fn dial_http2(&self) -> Result<(Box<dyn Stream>, String, ::http::HeaderMap), Error> {
+        let (stream, origin) = self.next_endpoint().dial().await?;
+        let mut metadata = tonic::metadata::MetadataMap::new();
+        self.add_token(&mut metadata);
+        Ok((stream, origin, metadata.into_headers()))
     }
 
     /// The next endpoint in turn; those that could not be reached a moment ago come last.

@@ -102,6 +102,22 @@ impl Names {
         Ok(targets)
     }
 
+    /// Returns the PTR names of an address, in lower case and without the trailing dot.
+    #[doc(hidden)]
+    pub async fn reverse(&self, address: IpAddr) -> io::Result<Vec<String>> {
+        let dns = self.dns(RESOLV_CONF.as_ref())?;
+        let found = match dns.resolver.lookup(Name::from(address), RecordType::PTR).await {
+            Ok(found) => found,
+            Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        let name = |data: &RData| match data {
+            RData::PTR(name) => Some(name.0.to_ascii().trim_end_matches('.').to_lowercase()),
+            _ => None,
+        };
+        Ok(found.answers().iter().filter_map(|record| name(&record.data)).collect())
+    }
+
     /// Returns the addresses that `/etc/hosts` lists. An unreadable file lists none.
     fn static_addresses(&self, name: &Name) -> Vec<IpAddr> {
         let Ok(hosts) = self.hosts.get(HOSTS.as_ref(), Hosts::from_system) else { return Vec::new() };

@@ -15,7 +15,7 @@ fn tcp(host: &str, port: u16) -> Result<Address, String> {
 
 #[test]
 fn endpoints_are_read_as_users_write_them() {
-    let unix = |path: &str| Ok(Address::Unix { path: path.into() });
+    let unix = |path: &str| Ok(Address::Unix { path: path.into(), tls: false });
     for (text, want) in [
         ("127.0.0.1:2379", tcp("127.0.0.1", 2379)),
         ("http://member-0.members:2379", tcp("member-0.members", 2379)),
@@ -33,6 +33,7 @@ fn endpoints_are_read_as_users_write_them() {
 fn tls_is_spoken_where_the_scheme_or_else_the_client_says_so() {
     for (text, by_default, wanted) in [
         ("https://10.0.0.1:2379", false, true),
+        ("unixs://localhost:2379", false, true),
         ("10.0.0.1:2379", true, true),
         ("10.0.0.1:2379", false, false),
         ("http://10.0.0.1:2379", true, false),
@@ -45,7 +46,7 @@ fn tls_is_spoken_where_the_scheme_or_else_the_client_says_so() {
 #[test]
 fn an_endpoint_that_cannot_be_used_says_what_would_be_right() {
     for (text, part) in [
-        ("ftp://10.0.0.1:2379", "http, https or unix"),
+        ("ftp://10.0.0.1:2379", "http, https, unix or unixs"),
         ("10.0.0.1", "HOST:PORT"),
         ("10.0.0.1:http", "0 to 65535"),
     ] {
@@ -146,4 +147,21 @@ async fn an_endpoint_that_takes_connections_and_says_nothing_is_passed_over() {
     let client = Client::connect([&hanging.0, &hanging.0], timeouts).unwrap();
     let error = client.put(&Default::default()).await.unwrap_err();
     assert!(error.is_unsent() && error.to_string().contains("no response within 300ms"), "{error}");
+}
+
+#[test]
+fn a_socket_is_verified_by_its_file_name() {
+    for text in ["unixs://localhost:2379", "unixs:localhost", "unixs:///run/a:b/localhost:0"] {
+        assert_eq!(parse_address(text, false).unwrap().host(), "localhost", "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_given_token_is_sent_but_not_printed() {
+    let client = Client::connect([server(true).await], Timeouts::default()).unwrap();
+    assert!(client.clone().with_token("secret\n").is_err());
+    let client = client.with_token("secret").unwrap();
+    client.authenticate().await.unwrap();
+    assert_eq!(client.dial_http2().await.unwrap().2["token"], "secret");
+    assert!(!format!("{client:?}").contains("secret"));
 }

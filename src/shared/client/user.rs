@@ -1,5 +1,5 @@
-//! Who a client is to a server that asks for a user: etcd's Authenticate gives a token, which goes with every
-//! call until it has expired; then another is asked for.
+//! Client credentials. A user's password is exchanged for a token, which is sent with every request and replaced
+//! when the server rejects it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,10 +20,11 @@ pub struct User {
     pub password: String,
 }
 
-/// A user, and how far the server has taken the client for it.
+/// The credentials and the current token.
 #[derive(Debug)]
 pub(super) struct SignIn {
-    user: User,
+    /// `None` if the caller supplied the token.
+    user: Option<User>,
     entry: Mutex<Entry>,
 }
 
@@ -35,7 +36,15 @@ enum Entry {
     Token(MetadataValue<Ascii>),
 }
 
-/// What a server says to a token that is not good any more, or that it has lost.
+impl Entry {
+    fn token(text: &str) -> Option<Entry> {
+        let mut token: MetadataValue<Ascii> = text.parse().ok()?;
+        token.set_sensitive(true);
+        Some(Entry::Token(token))
+    }
+}
+
+/// The errors for an expired, stale or missing token.
 const SIGN_IN_AGAIN: &[&str] = &[
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
@@ -45,11 +54,27 @@ const SIGN_IN_AGAIN: &[&str] = &[
 impl Client {
     /// A client that calls as this user.
     pub fn as_user(mut self, user: User) -> Client {
-        self.sign_in = Some(Arc::new(SignIn { user, entry: Mutex::new(Entry::NotAsked) }));
+        self.sign_in = Some(Arc::new(SignIn { user: Some(user), entry: Mutex::new(Entry::NotAsked) }));
         self
     }
 
-    /// Puts the token of the last sign-in beside a request.
+    /// Sends `token`, such as a JWT, with every request. The client cannot refresh it.
+    ///
+    /// # Errors
+    /// If the token is not a valid header value.
+    pub fn with_token(mut self, token: &str) -> Result<Client, String> {
+        let entry = Entry::token(token)
+            .ok_or("the auth token contains a control character; check it for line breaks")?;
+        self.sign_in = Some(Arc::new(SignIn { user: None, entry: Mutex::new(entry) }));
+        Ok(self)
+    }
+
+    /// Gets a new token now instead of on the first call. Does nothing if the client has no user.
+    pub async fn authenticate(&self) -> Result<(), Error> {
+        self.sign_in(Instant::now().checked_add(self.timeouts.call)).await
+    }
+
+    /// Adds the current token to a request.
     pub(super) fn add_token(&self, metadata: &mut MetadataMap) {
         if let Some(sign_in) = &self.sign_in
             && let Entry::Token(token) = &*sign_in.entry.lock()
@@ -70,23 +95,18 @@ impl Client {
     /// Asks for a token, whatever there was before.
     pub(super) async fn sign_in(&self, deadline: Option<Instant>) -> Result<(), Error> {
         let Some(sign_in) = &self.sign_in else { return Ok(()) };
-        let User { name, password } = sign_in.user.clone();
+        let Some(User { name, password }) = sign_in.user.clone() else { return Ok(()) };
         let request = &pb::AuthenticateRequest { name, password };
         let call =
             Call { path: "/etcdserverpb.Auth/Authenticate", request, repeat: Repeat::Safe, seen: None };
         let answer: Result<(pb::AuthenticateResponse, _), _> = self.ask(&call, deadline).await;
         let entry = match answer {
-            Ok((answer, _)) => {
-                let token = answer.token.parse::<MetadataValue<Ascii>>();
-                let mut token = token.map_err(|_| Error::Answered {
-                    reason: None,
-                    endpoint: self.endpoints().collect::<Vec<_>>().join(","),
-                    code: Code::Internal,
-                    text: "the server returned an auth token that is not a valid header value".to_owned(),
-                })?;
-                token.set_sensitive(true);
-                Entry::Token(token)
-            }
+            Ok((answer, _)) => Entry::token(&answer.token).ok_or_else(|| Error::Answered {
+                reason: None,
+                endpoint: self.endpoints().collect::<Vec<_>>().join(","),
+                code: Code::Internal,
+                text: "the server returned an auth token that is not a valid header value".to_owned(),
+            })?,
             Err(error) if knows_no_users(&error) => Entry::Free,
             Err(error) => return Err(error),
         };
@@ -94,13 +114,14 @@ impl Client {
         Ok(())
     }
 
-    /// Whether the call may go well after another sign-in. Nothing came of it: who calls is looked at first.
+    /// Returns whether a new token may fix the error. The rejected request had no effect, so it can be retried.
     pub(super) fn may_sign_in_again(&self, error: &Error) -> bool {
-        self.sign_in.is_some() && error.text().is_some_and(|text| SIGN_IN_AGAIN.contains(&text))
+        self.sign_in.as_ref().is_some_and(|sign_in| sign_in.user.is_some())
+            && error.text().is_some_and(|text| SIGN_IN_AGAIN.contains(&text))
     }
 }
 
-/// An etcd without authentication, or a server that has none to turn on, as Kvorum.
+/// Returns whether authentication is disabled, or unsupported as in Kvorum 0.1.
 fn knows_no_users(error: &Error) -> bool {
     error.text() == Some("etcdserver: authentication is not enabled")
         || error.code() == Some(Code::Unimplemented)
