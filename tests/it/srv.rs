@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hickory_server::Server as NameServer;
 use hickory_server::net::runtime::TokioRuntimeProvider;
-use hickory_server::proto::rr::rdata::{A, SOA, SRV};
+use hickory_server::proto::rr::rdata::{A, PTR, SOA, SRV};
 use hickory_server::proto::rr::{LowerName, Name, RData, Record, RecordType, RrKey};
 use hickory_server::store::in_memory::InMemoryZoneHandler;
 use hickory_server::zone_handler::{AxfrPolicy, Catalog, ZoneType};
@@ -17,6 +17,7 @@ use kvorum::types::MemberId;
 use tokio::net::UdpSocket;
 
 use crate::bootstrap::identities;
+use crate::certificates::Authority;
 use crate::common::address::{Address, PEER_PORT};
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::load::put;
@@ -67,6 +68,7 @@ impl Dns {
                 ["SRV", priority, weight, port, target] => {
                     RData::SRV(SRV::new(number(priority), number(weight), number(port), name(target)))
                 }
+                ["PTR", target] => RData::PTR(PTR(name(target))),
                 ["A", ip] => RData::A(A(ip.parse().expect("an address"))),
                 _ => panic!("no record that is known here: {line}"),
             };
@@ -198,6 +200,30 @@ fn members_that_stand_in_records_form_with_the_ids_of_their_token_and_urls() {
         stage.dns.place(2, &moved).await;
         stage.members[2].start();
         stage.serve().await;
+    });
+}
+
+#[test]
+fn ssl_records_bootstrap_a_cluster_over_mutual_tls() {
+    our_story(Turn::Shared, Duration::from_secs(90), async |bench| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let ca = Authority::new(directory.path(), "ca");
+        let mut stage = Stage::set(bench, &["--kvorum-discovery-size=3", "--peer-client-cert-auth"]).await;
+        for (at, member) in stage.members.iter_mut().enumerate() {
+            // Connections between loopback addresses come from 127.0.0.1.
+            let files = ca.sign(&[&format!("{}.cluster.test", host(at)), "127.0.0.1"]);
+            for flag in member.flags.iter_mut().filter(|flag| flag.contains("peer-urls")) {
+                *flag = flag.replace("http:", "https:");
+            }
+            for (flag, file) in [("trusted-ca", &ca.file), ("cert", &files.certificate), ("key", &files.key)]
+            {
+                member.flags.push(format!("--peer-{flag}-file={}", file.display()));
+            }
+        }
+        stage.dns.list(SERVERS_TLS, &[0, 1, 2], PEER_PORT).await;
+        stage.start();
+        stage.serve().await;
+        assert_eq!(identities(&stage.members[0]).await.1.len(), 3);
     });
 }
 

@@ -1,31 +1,21 @@
-//! One HTTP request to a peer, on a connection of its own, within a time.
+//! HTTP requests to peers, and the comparison of their URLs.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
-use kvorum_client::{Names, Stream};
-use kvorum_core::dial;
+use kvorum_client::{HttpClient, Names};
 use kvorum_core::flags::HostUrl;
-use kvorum_core::types::why_not_served;
+use kvorum_tls::Connector;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpStream;
 
-/// No answer of a peer is larger.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
-
-/// The timeout for resolving a peer's name. A resolver may spend over a second on each search domain.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Speaks HTTP to peers. Cheap to clone.
-#[derive(Clone, Default)]
+/// An HTTP client for peer URLs. Cheap to clone.
+#[derive(Clone)]
 pub(super) struct PeerHttp {
-    names: Names,
+    client: HttpClient,
 }
 
 pub(super) struct Response {
@@ -36,12 +26,16 @@ pub(super) struct Response {
 
 impl PeerHttp {
     pub(super) fn new(names: Names) -> PeerHttp {
-        PeerHttp { names }
+        PeerHttp { client: HttpClient::new(names, Connector::default(), None) }
     }
 
-    /// Who is asked for names.
+    /// Uses `tls` for `https` and `unixs` peers.
+    pub(super) fn set_tls(&mut self, tls: Connector) {
+        self.client = HttpClient::new(self.names().clone(), tls, None);
+    }
+
     pub(super) fn names(&self) -> &Names {
-        &self.names
+        self.client.names()
     }
 
     /// Sends one request. The timeout `within` starts after DNS resolution.
@@ -56,18 +50,14 @@ impl PeerHttp {
         let request = Request::builder()
             .method(method)
             .uri(path)
-            .header(header::HOST, url.authority())
             .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(body))
+            .body(body)
             .map_err(|error| error.to_string())?;
-        if let Some(reason) = why_not_served(url.scheme().as_str()) {
-            return Err(reason.to_owned());
-        }
-        let addresses = self.resolve(url).await.map_err(|error| error.to_string())?;
-        in_time(within, async { send(dial::connect(&addresses).await?, request).await }).await
+        let (head, body) = self.client.send(url, request, within).await?.into_parts();
+        Ok(Response { status: head.status.as_u16(), headers: head.headers, body })
     }
 
-    /// Asks for JSON, sending some where `body` is given.
+    /// Requests JSON, with POST if there is a `body` and with GET otherwise.
     pub(super) async fn json<T: DeserializeOwned>(
         &self,
         url: &HostUrl,
@@ -92,26 +82,12 @@ impl PeerHttp {
             .map_err(|error| format!("{path} returned invalid JSON: {error}"))
     }
 
-    /// A connection to the URL's host and port; what is spoken on it is the caller's matter.
-    pub(super) async fn connect(&self, url: &HostUrl) -> io::Result<TcpStream> {
-        dial::connect(&self.resolve(url).await?).await
-    }
-
-    async fn resolve(&self, url: &HostUrl) -> io::Result<Vec<SocketAddr>> {
-        let Ok(addresses) = tokio::time::timeout(RESOLVE_TIMEOUT, self.addresses(url)).await else {
-            let message = format!("DNS lookup of {} timed out after {RESOLVE_TIMEOUT:?}", url.host());
-            return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-        };
-        Ok(addresses?.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect())
-    }
-
-    /// The addresses of a URL's host now.
+    /// Resolves a URL's host. A Unix socket has no addresses.
     pub(super) async fn addresses(&self, url: &HostUrl) -> io::Result<Vec<IpAddr>> {
-        self.names.addresses(url.host()).await
+        if url.scheme().is_unix() { Ok(Vec::new()) } else { self.names().addresses(url.host()).await }
     }
 
-    /// Whether two lists of URLs mean the same places: as texts, else by addresses and ports. The error says
-    /// what could not be resolved.
+    /// Returns whether two lists of URLs are equal, either as written or after resolving their hosts.
     pub(super) async fn same_places(&self, one: &[HostUrl], other: &[HostUrl]) -> Result<bool, String> {
         let (mut left, mut right) = (one.to_vec(), other.to_vec());
         left.sort();
@@ -122,55 +98,42 @@ impl PeerHttp {
         if left.len() != right.len() {
             return Ok(false);
         }
-        Ok(self.places(&left).await? == self.places(&right).await?)
+        Ok(self.resolve(&left).await? == self.resolve(&right).await?)
     }
 
-    async fn places(&self, urls: &[HostUrl]) -> Result<Vec<Vec<SocketAddr>>, String> {
-        let mut places = Vec::new();
+    /// Expands each URL to one URL per IP address, in sorted order.
+    async fn resolve(&self, urls: &[HostUrl]) -> Result<Vec<Vec<HostUrl>>, String> {
+        let mut resolved = Vec::new();
         for url in urls {
-            let addresses = self
+            let mut addresses = self
                 .addresses(url)
                 .await
                 .map_err(|error| format!("cannot resolve {}: {error}", url.host()))?;
-            let mut place: Vec<SocketAddr> =
-                addresses.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect();
-            place.sort();
-            places.push(place);
+            addresses.sort();
+            resolved.push(match url.scheme().is_unix() {
+                true => vec![url.clone()],
+                false => addresses.iter().map(|ip| url.with_host(&ip.to_string())).collect(),
+            });
         }
-        places.sort();
-        Ok(places)
+        resolved.sort();
+        Ok(resolved)
     }
 }
 
-/// Sends one request on a connection that is there for it.
-pub(super) async fn send(
-    stream: impl Stream + 'static,
-    request: Request<Full<Bytes>>,
-) -> io::Result<Response> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    let answer = async {
-        let response = sender.send_request(request).await.map_err(io::Error::other)?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(io::Error::other)?;
-        Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() })
-    };
-    // The connection moves the bytes while the answer is awaited, and ends with it.
-    tokio::pin!(answer);
-    tokio::select! {
-        answer = &mut answer => answer,
-        _ = connection => answer.await,
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// What comes of an exchange within a time; the error is a short text for people.
-pub(super) async fn in_time(
-    within: Duration,
-    exchange: impl Future<Output = io::Result<Response>>,
-) -> Result<Response, String> {
-    match tokio::time::timeout(within, exchange).await {
-        Ok(Ok(response)) => Ok(response),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("timed out after {within:?}")),
+    #[tokio::test]
+    async fn urls_are_compared_by_scheme_and_address() {
+        let http = PeerHttp::new(Names::default());
+        for (left, right, expected) in [
+            ("https://[::1]:1,unix://a:1", "https://[0::1]:1,unix://a:1", true),
+            ("https://127.0.0.1:1", "http://127.0.0.1:1", false),
+            ("unix://a:1", "unix://b:1", false),
+        ] {
+            let [left, right] = [left, right].map(|urls| HostUrl::parse_list(urls).unwrap());
+            assert_eq!(http.same_places(&left, &right).await, Ok(expected), "{left:?} {right:?}");
+        }
     }
 }

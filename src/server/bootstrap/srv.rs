@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
+use kvorum_core::flags::{HostUrl, Scheme};
 use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 
@@ -220,9 +220,6 @@ fn evaluate(
         }
         _ => {}
     }
-    if let Some(url) = targets.iter().find(|url| url.scheme() != Scheme::Http) {
-        return SrvVerdict::Wrong(format!("SRV target {url} of {domain} is refused: {TLS_LATER}"));
-    }
     let listed = targets.iter().map(|url| url.authority()).collect::<Vec<_>>().join(",");
     let wanted = first.size.unwrap_or(targets.len().max(1));
     if targets.len() != wanted {
@@ -345,10 +342,10 @@ mod tests {
             &seen(&[tls, THREE[1], THREE[2]], &[tls]),
             "has scheme mismatch with expected peer http://a.",
         );
-        is_wrong(
-            &seen(&[THREE[0], "https://b.example.com:2380", THREE[2]], &THREE[..1]),
-            "TLS is not supported yet",
-        );
+        let mixed = seen(&[THREE[0], "https://b.example.com:2380", THREE[2]], &THREE[..1]);
+        let verdict = evaluate(&first(Some(3)), &source(), Some(&mixed), &mixed);
+        let SrvVerdict::Complete(cluster) = verdict else { panic!("{verdict:?}") };
+        assert_eq!(cluster.urls().filter(|url| url.scheme() == Scheme::Https).count(), 1);
         // Under both services a place is one member.
         let both = seen(&[THREE[0], THREE[1], THREE[2], tls], &[THREE[0], tls]);
         assert!(matches!(evaluate(&first(Some(3)), &source(), Some(&both), &both), SrvVerdict::Complete(_)));

@@ -4,7 +4,6 @@
 
 mod registrations;
 mod registry;
-mod route;
 mod v2;
 mod v3;
 

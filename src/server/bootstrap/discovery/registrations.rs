@@ -3,7 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use kvorum_core::flags::{Scheme, TLS_LATER};
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 
@@ -106,10 +105,6 @@ pub(super) fn has_lost(listing: &Registrations, own: &OwnEntry, plan: &Plan) -> 
 fn complete(entries: &[Entry]) -> Result<InitialCluster, Refusal> {
     for entry in entries {
         InitialCluster::parse(&entry.value)
-            .and_then(|cluster| match cluster.urls().find(|url| url.scheme() != Scheme::Http) {
-                Some(url) => Err(format!("{url} is refused: {TLS_LATER}")),
-                None => Ok(()),
-            })
             .map_err(|problem| Refusal::BadUrl { entry: entry.value.clone(), problem })?;
     }
     let text = entries.iter().map(|entry| entry.value.as_str()).collect::<Vec<_>>().join(",");
@@ -328,8 +323,7 @@ mod tests {
         let refusal = next(&listing(2, &[&a, &no_url]), &a, true).expect_err("no URL");
         assert!(refusal.advice().contains("nonsense"), "{}", refusal.advice());
         let tls = OwnEntry { id: MemberId(5), value: "t=https://h5:2380".to_owned() };
-        let refusal = next(&listing(2, &[&a, &tls]), &a, true).expect_err("TLS is not served");
-        assert!(refusal.advice().contains("TLS"), "{}", refusal.advice());
+        assert!(matches!(next(&listing(2, &[&a, &tls]), &a, true), Ok(Next::Complete(_))));
         for text in ["", "0", "-3", "three", "3.0"] {
             assert_eq!(size(text), Err(Refusal::BadSize(text.to_owned())));
         }

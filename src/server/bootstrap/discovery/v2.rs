@@ -1,20 +1,19 @@
 //! A registry of etcd's v2 keys API: discovery.etcd.io and its own program, any etcd up to 3.5 that serves v2,
 //! `kvorumctl discovery serve`.
 
-use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, header};
-use http_body_util::Full;
+use http::{Method, Request, Response, header};
+use kvorum_client::HttpClient;
 use kvorum_core::flags::HostUrl;
+use kvorum_tls::Connector;
 use serde::Deserialize;
 use url::{Position, Url};
 
 use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
 use super::registry::{Registry, RegistryError};
-use super::route;
-use crate::peer_http::{self, PeerHttp, Response};
+use crate::peer_http::PeerHttp;
 use crate::service_url::ServiceUrl;
 
 /// How long one request may take, as in etcd.
@@ -36,9 +35,8 @@ const REDIRECTS_MAX: usize = 10;
 const INDEX_HEADER: &str = "x-etcd-index";
 
 pub(crate) struct RegistryV2<'a> {
-    http: &'a PeerHttp,
+    http: HttpClient,
     url: &'a ServiceUrl,
-    proxy: Option<&'a HostUrl>,
 }
 
 /// What every answer of the keys API holds: a node, or an error.
@@ -107,14 +105,18 @@ impl Registry for RegistryV2<'_> {
 
 impl<'a> RegistryV2<'a> {
     /// # Errors
-    /// Says what is missing for a way that needs TLS.
+    /// If the service or the proxy uses TLS and the system has no CAs.
     pub(crate) fn new(
         http: &'a PeerHttp,
         url: &'a ServiceUrl,
         proxy: Option<&'a HostUrl>,
     ) -> Result<Self, String> {
-        route::check(url.at(), proxy).map_err(|problem| format!("--discovery={url}: {problem}"))?;
-        Ok(RegistryV2 { http, url, proxy })
+        // As in etcd, the service is verified against the system's CAs and never sees the peer certificate.
+        let tls = Connector::default();
+        if proxy.into_iter().chain([url.at()]).any(|url| url.scheme().is_tls()) {
+            tls.check().map_err(|problem| format!("--discovery={url}: {problem}"))?;
+        }
+        Ok(RegistryV2 { http: HttpClient::new(http.names().clone(), tls, proxy), url })
     }
 
     async fn get(&self, path: &str) -> Result<(Body, u64), RegistryError> {
@@ -131,12 +133,12 @@ impl<'a> RegistryV2<'a> {
         within: Duration,
     ) -> Result<(Body, u64), RegistryError> {
         let response = self.send(method, path, form, within).await.map_err(RegistryError::Unreachable)?;
-        let text = String::from_utf8_lossy(&response.body);
-        let status = response.status;
-        match serde_json::from_slice::<Body>(&response.body) {
+        let text = String::from_utf8_lossy(response.body());
+        let status = response.status().as_u16();
+        match serde_json::from_slice::<Body>(response.body()) {
             Ok(body) if body.node.is_some() || body.error_code != 0 => {
                 let index =
-                    response.headers.get(INDEX_HEADER).and_then(|index| index.to_str().ok()?.parse().ok());
+                    response.headers().get(INDEX_HEADER).and_then(|index| index.to_str().ok()?.parse().ok());
                 Ok((body, index.unwrap_or_default()))
             }
             // A service behind a proxy that is not up yet, or too busy.
@@ -150,37 +152,32 @@ impl<'a> RegistryV2<'a> {
         }
     }
 
+    /// Sends a request, and repeats it with the same method and body at each redirect, as etcd's client does.
     async fn send(
         &self,
         method: Method,
         path: &str,
         form: String,
         within: Duration,
-    ) -> Result<Response, String> {
-        let path = format!("{}{path}", self.url.path());
-        peer_http::in_time(within, self.follow_redirects(method, path, form.into())).await
-    }
-
-    /// Sends a request, and repeats it with the same method and body at each redirect, as etcd's client does.
-    async fn follow_redirects(&self, method: Method, mut path: String, form: Bytes) -> io::Result<Response> {
+    ) -> Result<Response<Bytes>, String> {
+        let (mut path, form) = (format!("{}{path}", self.url.path()), Bytes::from(form));
         let mut service = self.url.at().clone();
         for _ in 0..=REDIRECTS_MAX {
             let request = Request::builder()
                 .method(method.clone())
-                .uri(route::request_target(&service, self.proxy, &path))
-                .header(header::HOST, service.authority())
+                .uri(&path)
                 .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(Full::new(form.clone()))
-                .map_err(io::Error::other)?;
-            let stream = route::open(self.http, &service, self.proxy).await?;
-            let response = peer_http::send(stream, request).await?;
-            let location = response.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
-            let (300..400, Some(location)) = (response.status, location) else { return Ok(response) };
-            (service, path) = redirect_target(&service, &path, location).ok_or_else(|| {
-                io::Error::other(format!("redirected to {location:?}, which is not an http or https URL"))
-            })?;
+                .body(form.clone())
+                .map_err(|error| error.to_string())?;
+            let response = self.http.send(&service, request, within).await?;
+            let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
+            let Some(location) = location.filter(|_| response.status().is_redirection()) else {
+                return Ok(response);
+            };
+            (service, path) = redirect_target(&service, &path, location)
+                .ok_or_else(|| format!("redirected to {location:?}, which is not an http or https URL"))?;
         }
-        Err(io::Error::other(format!("too many redirects, the last to {service}{path}")))
+        Err(format!("too many redirects, the last to {service}{path}"))
     }
 }
 
