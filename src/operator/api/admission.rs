@@ -17,6 +17,7 @@ pub const RESERVED_FLAGS: &[&str] = &[
     "wal-dir",
     "config-file",
     "listen-client-urls",
+    "listen-client-http-urls",
     "listen-peer-urls",
     "listen-metrics-urls",
     "advertise-client-urls",
@@ -30,6 +31,22 @@ pub const RESERVED_FLAGS: &[&str] = &[
 
 /// The explanation for a rejected reserved flag or variable.
 pub const RESERVED_HINT: &str = "the operator manages this setting; remove it";
+
+/// Flags that enable TLS. The server accepts them with `http` URLs, but they then protect nothing.
+const TLS_FLAGS: &[&str] = &[
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "auto-tls",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-trusted-ca-file",
+    "peer-client-cert-auth",
+    "peer-auto-tls",
+];
+
+const TLS_HINT: &str = "managed members use http URLs, so traffic would stay unencrypted; remove it";
 
 /// Flags that the operator derives from a spec field. `extraArgs` can override them, but a variable cannot:
 /// the server exits if both a flag and its variable are set.
@@ -51,7 +68,8 @@ pub fn reserved_variables() -> impl Iterator<Item = (String, String)> {
     let reserved = RESERVED_FLAGS.iter().map(|flag| (*flag, RESERVED_HINT.to_owned()));
     let fields =
         FIELD_FLAGS.iter().map(|(flag, field)| (*flag, format!("remove it and set {field} instead")));
-    reserved.chain(fields).map(|(flag, hint)| {
+    let tls = TLS_FLAGS.iter().map(|flag| (*flag, TLS_HINT.to_owned()));
+    reserved.chain(fields).chain(tls).map(|(flag, hint)| {
         let prefix = if flag.starts_with("kvorum-") { "" } else { "ETCD_" };
         let name = format!("{prefix}{}", flag.to_uppercase().replace('-', "_"));
         let message = format!("spec.pod.env sets {name}: {hint}");
@@ -64,7 +82,8 @@ pub(crate) fn add_rules(root: &mut JSONSchemaProps) {
     let rules = [
         (&[][..], vec![shrink_rule()]),
         (&["spec", "storage", "size"], vec![minimum_size_rule()]),
-        (&["spec", "pod", "extraArgs"], flag_rules()),
+        (&["spec", "pod", "extraArgs"], flag_rules(RESERVED_FLAGS, RESERVED_HINT)),
+        (&["spec", "pod", "extraArgs"], flag_rules(TLS_FLAGS, TLS_HINT)),
         (&["spec", "pod", "env"], variable_rules()),
     ];
     for (path, rules) in rules {
@@ -116,11 +135,11 @@ fn minimum_size_rule() -> ValidationRule {
 }
 
 /// A new list and a changed list have separate rules, so that the cost estimate knows the old list's length.
-fn flag_rules() -> Vec<ValidationRule> {
-    let reserved = format!("arg.matches('^--?({})(=|$)')", RESERVED_FLAGS.join("|"));
+fn flag_rules(flags: &[&str], hint: &str) -> Vec<ValidationRule> {
+    let reserved = format!("arg.matches('^--?({})(=|$)')", flags.join("|"));
     let added = format!("{reserved} && !(arg in oldSelf)");
     let message = |filter: &str| {
-        format!("'spec.pod.extraArgs contains %s: {RESERVED_HINT}'.format([self.filter(arg, {filter})[0]])")
+        format!("'spec.pod.extraArgs contains %s: {hint}'.format([self.filter(arg, {filter})[0]])")
     };
     let on_create = rule(format!("oldSelf.hasValue() || !self.exists(arg, {reserved})"), message(&reserved));
     let on_update = rule(format!("!self.exists(arg, {added})"), message(&added));

@@ -1,18 +1,16 @@
-//! From a spec as somebody wrote it to one that can be carried out. After this no step may find
-//! bad input.
+//! Validates a spec, so that later stages never see bad input.
 //!
-//! There is one table of rules, the schema of the CRD. Kubernetes enforces it on every write;
-//! where there is no Kubernetes, [`document`] does: bounds and unknown fields straight from the
-//! schema (`schema`), and the few rules that the schema holds as CEL by a twin of each in Rust
-//! (`rules`), word for word. A test holds the twins together.
+//! The CRD's schema is the only source of rules. Kubernetes enforces it on every write. Without Kubernetes,
+//! [`document`] enforces its types and bounds (`schema`), patterns (`formats`) and CEL rules (`rules`).
 
+mod formats;
 mod manifest;
 mod rules;
 mod schema;
 
-use kvorum_api::{KvorumCluster, KvorumClusterSpec, Retention};
 #[doc(hidden)]
-pub use rules::quantity as bytes;
+pub use formats::quantity as bytes;
+use kvorum_api::{KvorumCluster, KvorumClusterSpec, Retention};
 
 use super::observed::{Identity, Observed};
 use super::settings::Settings;
@@ -46,8 +44,8 @@ pub struct Invalid(pub Vec<String>);
 /// become stricter. A spec that is wrong does not hold up the deletion of its resource.
 pub fn validate(observed: &Observed) -> Result<Validated, Invalid> {
     let mut wrong = schema::check_spec(&observed.spec);
-    wrong.extend(rules::name(&observed.cluster.name));
-    wrong.extend(rules::spec(&observed.spec));
+    wrong.extend(formats::check(&observed.spec));
+    wrong.extend(rules::check_stored(&observed.cluster.name, &observed.spec));
     if wrong.is_empty() || observed.deleting { Ok(as_valid(observed)) } else { Err(Invalid(wrong)) }
 }
 
@@ -75,10 +73,16 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
 /// Everything that is wrong with it.
 pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumCluster, Invalid> {
     let cluster = manifest::parse(text)?;
-    let mut wrong = rules::name(cluster.metadata.name.as_deref().unwrap_or_default());
-    wrong.extend(rules::spec(&cluster.spec));
-    wrong.extend(rules::admission(&cluster.spec, old));
-    wrong.extend(old.map(|old| rules::change(&cluster.spec, old)).unwrap_or_default());
+    let (name, spec) = (cluster.metadata.name.as_deref().unwrap_or_default(), &cluster.spec);
+    let mut wrong = formats::check(spec);
+    // The admission rules cannot be evaluated on a malformed size.
+    wrong.extend(match bytes(&spec.storage.size) {
+        Some(_) => rules::check_write(name, spec, old),
+        None => rules::check_stored(name, spec),
+    });
+    if old.is_none_or(|old| old.pod.resources != spec.pod.resources) {
+        wrong.extend(formats::resource_errors(&spec.pod));
+    }
     if wrong.is_empty() { Ok(cluster) } else { Err(Invalid(wrong)) }
 }
 

@@ -1,0 +1,69 @@
+//! Checks quantities and durations. The CRD uses patterns for these, which cannot carry a helpful message.
+
+use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, PodSettings};
+use kvorum_core::flags::GoDuration;
+
+/// Checks the formats that every stored spec must satisfy.
+pub(super) fn check(spec: &KvorumClusterSpec) -> Vec<String> {
+    let mut errors = Vec::new();
+    let retention = &spec.auto_compaction.retention;
+    if spec.auto_compaction.mode == AutoCompactionMode::Periodic && !is_retention(retention) {
+        errors.push(format!(
+            "spec.autoCompaction.retention is {retention}: must be a number of hours, or a span such as 30m or 8h"
+        ));
+    }
+    let size = &spec.storage.size;
+    if quantity(size).is_none() {
+        errors.push(format!("spec.storage.size is {size}: must be a quantity such as 8Gi"));
+    }
+    errors
+}
+
+/// Accepts a number, or an unsigned duration in `ms`, `s`, `m` and `h`.
+fn is_retention(text: &str) -> bool {
+    let has_only = |others: &str| text.chars().all(|c| c.is_ascii_digit() || others.contains(c));
+    has_only("") || has_only(".msh") && GoDuration::parse(text).is_some()
+}
+
+/// Checks `spec.pod.resources`, which is validated only when it changes.
+pub(super) fn resource_errors(pod: &PodSettings) -> impl Iterator<Item = String> {
+    let lists = pod.resources.iter().flat_map(|all| [("limits", &all.limits), ("requests", &all.requests)]);
+    lists.flat_map(|(kind, amounts)| {
+        let invalid = amounts.iter().flatten().filter(|(_, amount)| !is_quantity(&amount.0));
+        invalid.map(move |(name, amount)| {
+            format!(
+                "spec.pod.resources.{kind}.{name} is {}: must be a quantity such as 1Gi or 500m",
+                amount.0
+            )
+        })
+    })
+}
+
+/// Returns whether `text` is a non-negative Kubernetes quantity.
+fn is_quantity(text: &str) -> bool {
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let is_exponent = suffix.strip_prefix(['e', 'E']).is_some_and(|power| power.parse::<i32>().is_ok());
+    let is_unit = matches!(suffix, "n" | "u" | "m") || quantity(&format!("1{suffix}")).is_some();
+    text[..text.len() - suffix.len()].parse::<f64>().is_ok() && (is_exponent || is_unit)
+}
+
+/// Returns the approximate number of bytes in a storage size.
+pub fn quantity(text: &str) -> Option<f64> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let power: u32 = match &text[digits.len()..] {
+        "" => 0,
+        "k" | "Ki" => 1,
+        "M" | "Mi" => 2,
+        "G" | "Gi" => 3,
+        "T" | "Ti" => 4,
+        "P" | "Pi" => 5,
+        "E" | "Ei" => 6,
+        _ => return None,
+    };
+    let base: f64 = if text.ends_with('i') { 1024.0 } else { 1000.0 };
+    let plain = digits.chars().all(|c| c.is_ascii_digit() || c == '.')
+        && digits.starts_with(|c: char| c.is_ascii_digit());
+    let number: f64 = plain.then(|| digits.parse().ok())??;
+    Some(number * base.powi(power.try_into().ok()?))
+}
