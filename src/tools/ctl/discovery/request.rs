@@ -1,6 +1,9 @@
 //! What an HTTP request asks of the registry; pure.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode_str;
 
 use super::registry::{ErrorKind, KeysError, PrevExist};
 
@@ -94,19 +97,10 @@ fn key_path(path: &str) -> Result<String, Misunderstood> {
     Ok(format!("/{}", parts.join("/")))
 }
 
-fn percent_decoded(path: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(path.len());
-    let mut rest = path.as_bytes().iter();
-    while let Some(byte) = rest.next() {
-        match byte {
-            b'%' => {
-                let digits = [*rest.next()?, *rest.next()?];
-                bytes.push(u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok()?);
-            }
-            other => bytes.push(*other),
-        }
-    }
-    String::from_utf8(bytes).ok()
+/// Decodes a path. Unlike `percent_decode_str`, this rejects a `%` that two hex digits do not follow.
+fn percent_decoded(path: &str) -> Option<Cow<'_, str>> {
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    percent_decode_str(path).decode_utf8().ok().filter(|_| path.split('%').skip(1).all(is_escape))
 }
 
 fn keys(method: &str, path: String, fields: &BTreeMap<String, String>) -> Result<Asked, KeysError> {

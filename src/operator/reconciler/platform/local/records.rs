@@ -1,27 +1,18 @@
-//! A name server for one cluster on this machine, which lists its members by SRV records until they have formed.
-//! In Kubernetes their headless Service does that.
-//!
-//! It speaks no more of DNS than members ask (RFC 1035, RFC 2782). Targets are addresses spelled as names: nobody
-//! here has a name.
+//! A DNS server that lists a local cluster's members in SRV records during bootstrap, as the headless Service does
+//! in Kubernetes. Local members have no host names, so each target is the loopback address written as a name.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use hickory_proto::op::{Message, MessageType, ResponseCode};
+use hickory_proto::rr::rdata::SRV;
+use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tokio::net::UdpSocket;
 
 use crate::names::{Addressing, MemberName};
 
 const SERVICE: &str = "_etcd-server._tcp";
-
-/// Types and classes of records, and codes of answers.
-const TYPE_SRV: u16 = 33;
-const CLASS_IN: u16 = 1;
-const NO_ERROR: u16 = 0;
-const NO_SUCH_NAME: u16 = 3;
-
-/// The header of a message, without the question that follows.
-const HEADER_BYTES: usize = 12;
 
 /// No question is larger.
 const QUESTION_BYTES_MAX: usize = 1024;
@@ -71,47 +62,26 @@ impl Records {
     }
 }
 
-/// What is answered to a message; `None` to one that is no question. Pure.
+/// Builds the response to a query. Returns `None` for any other message.
 fn answer(message: &[u8], name: &str, ports: &[u16]) -> Option<Vec<u8>> {
-    let (asked, end) = question(message)?;
-    let kind = u16::from_be_bytes([*message.get(end)?, *message.get(end + 1)?]);
-    let known = asked.eq_ignore_ascii_case(name);
-    let ports = if known && kind == TYPE_SRV { ports } else { &[] };
-    let code = if known { NO_ERROR } else { NO_SUCH_NAME };
-    let wants_recursion = u16::from(message[2] & 1) << 8;
-    // An answer, of one who decides.
-    let flags = 0x8400 | wants_recursion | code;
-    let count = u16::try_from(ports.len()).ok()?;
-    let mut answer = message[..2].to_vec();
-    for number in [flags, 1, count, 0, 0] {
-        answer.extend(number.to_be_bytes());
-    }
-    answer.extend(&message[HEADER_BYTES..end + 4]);
-    for port in ports {
-        let target = b"\x03127\x010\x010\x011\x00";
-        // The name stands in the question; it may be kept for no time.
-        for number in [0xc00c, TYPE_SRV, CLASS_IN, 0, 0, 6 + target.len() as u16, 0, 0, *port] {
-            answer.extend(number.to_be_bytes());
+    let request = Message::from_vec(message).ok()?;
+    let (MessageType::Query, [query]) = (request.metadata.message_type, request.queries.as_slice()) else {
+        return None;
+    };
+    let mut response = Message::response(request.metadata.id, request.metadata.op_code);
+    response.metadata.authoritative = true;
+    response.metadata.recursion_desired = request.metadata.recursion_desired;
+    response.add_query(query.clone());
+    if !query.name().to_ascii().trim_end_matches('.').eq_ignore_ascii_case(name) {
+        response.metadata.response_code = ResponseCode::NXDomain;
+    } else if query.query_type() == RecordType::SRV {
+        let target = Name::from_ascii("127.0.0.1.").ok()?;
+        for port in ports {
+            let data = RData::SRV(SRV::new(0, 0, *port, target.clone()));
+            response.add_answer(Record::from_rdata(query.name().clone(), 0, data));
         }
-        answer.extend(target);
     }
-    Some(answer)
-}
-
-/// The name in a message that asks for one, and where it ends.
-fn question(message: &[u8]) -> Option<(String, usize)> {
-    let is_question = *message.get(2)? & 0x80 == 0 && message.get(4..6)? == [0, 1];
-    let (mut at, mut labels) = (HEADER_BYTES, Vec::new());
-    loop {
-        let length = usize::from(*message.get(at)?);
-        at += 1;
-        if length == 0 {
-            break;
-        }
-        labels.push(std::str::from_utf8(message.get(at..at + length)?).ok()?);
-        at += length;
-    }
-    (is_question && message.len() >= at + 4).then(|| (labels.join("."), at))
+    response.to_vec().ok()
 }
 
 #[cfg(test)]
