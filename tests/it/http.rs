@@ -109,7 +109,8 @@ const WITHOUT: &[&str] = &[
     "process_virtual_memory_max_bytes",
     "promhttp_",
     // bbolt, whose commits, pages and defragmentation have no like here.
-    "etcd_disk_backend_",
+    "etcd_disk_backend_commit_",
+    "etcd_disk_backend_defrag_",
     "etcd_debugging_disk_backend_",
     "etcd_disk_defrag_inflight",
     "etcd_mvcc_db_open_read_transactions",
@@ -124,10 +125,6 @@ const WITHOUT: &[&str] = &[
     // Watchers are served without a loop of the server's own.
     "etcd_debugging_server_watch_send_loop_",
     "etcd_debugging_mvcc_pending_events_total",
-    // Leases and auth come later.
-    "etcd_debugging_lease_",
-    "etcd_debugging_server_lease_expired_total",
-    "etcd_debugging_auth_revision",
 ];
 
 /// Dashboards and alerts that were made for etcd find what they ask for.

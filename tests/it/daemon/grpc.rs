@@ -4,12 +4,14 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kvorum::proto::etcdserverpb::{self as pb, kv_client::KvClient, request_op::Request};
 use kvorum::proto::health::health_check_response::ServingStatus;
 use kvorum::proto::health::health_client::HealthClient;
 use kvorum::proto::health::{HealthCheckRequest, HealthListResponse};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
+use tonic::Code;
 
 use super::{LIMIT, single};
 use crate::common::bench::{Turn, our_story, story};
@@ -17,7 +19,7 @@ use crate::common::cluster::{Cluster, Plan};
 use crate::common::load::{put, put_request, text, watch_request};
 use crate::common::member::Member;
 use crate::discovery::call;
-use crate::range_request;
+use crate::{prefix_request, range_request};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const GRPC: &str = "content-type: application/grpc";
@@ -55,6 +57,9 @@ fn gzip_requests_are_served_up_to_the_size_limit() {
             ("gzip", gzip(5000).await, "grpc-status: 0"),
             ("gzip", gzip(3 << 20).await, "grpc-status: 8"),
             ("gzip", b"not gzip".to_vec(), "grpc-status: 13"),
+            ("gzip", gzip(3 << 20).await, "after%20decompression%20larger%20than%20max%202097152"),
+            ("gzip", b"not gzip".to_vec(), "failed%20to%20decompress"),
+            ("zstd", gzip(1).await, "Decompressor%20is%20not%20installed"),
             ("zstd", gzip(1).await, "grpc-accept-encoding: gzip"),
         ] {
             let (headers, _) =
@@ -139,5 +144,47 @@ fn cancelled_calls_do_not_break_their_connection() {
 
         put(member.client(), "key", "value").await;
         assert_eq!(watch.next().await.unwrap().expect("the watch survives").events.len(), 1);
+    });
+}
+
+#[test]
+fn large_and_malformed_messages_get_etcds_responses_and_are_counted() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut member = single(bench, &[]);
+        member.start();
+        member.ready().await;
+        let kv = KvClient::connect(member.client_url.clone()).await.unwrap();
+        let (mut kv, value) = (kv.max_decoding_message_size(usize::MAX), "v".repeat(1 << 20));
+        for key in ["k1", "k2", "k3", "k4", "k5"] {
+            kv.put(put_request(key, &value)).await.unwrap();
+        }
+        let range = kv.range(prefix_request("k")).await.unwrap().into_inner();
+        assert_eq!(range.kvs.iter().filter(|kv| kv.value == value).count(), 5);
+
+        let error = kv.put(put_request("k", &value.repeat(2))).await.unwrap_err();
+        assert_eq!(error.code(), Code::ResourceExhausted);
+        assert_eq!(error.message(), "grpc: received message larger than max (2097160 vs. 2097152)");
+        let (headers, _) = send(&member, PUT, &[GRPC], b"\xff\xff").await;
+        assert!(headers.contains("error%20unmarshalling%20request"), "{headers}");
+        let nested = (0..51).fold(pb::TxnRequest::default(), |inner, _| {
+            let op = pb::RequestOp { request: Some(Request::RequestTxn(inner)) };
+            pb::TxnRequest { success: vec![op], ..Default::default() }
+        });
+        let error = kv.txn(nested).await.unwrap_err();
+        assert_eq!(error.code(), Code::InvalidArgument);
+        assert!(error.message().ends_with("the limit is 49 levels below the first"), "{error}");
+
+        let (_, metrics) = call(super::authority(&member.client_url), "GET", "/metrics", "").await.unwrap();
+        let labels = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
+        for (series, count) in [
+            ("started_total{", 7),
+            ("msg_received_total{", 7),
+            ("msg_sent_total{", 5),
+            (r#"handled_total{grpc_code="OK","#, 5),
+            (r#"handled_total{grpc_code="ResourceExhausted","#, 1),
+            (r#"handled_total{grpc_code="Canceled","#, 0),
+        ] {
+            assert!(metrics.contains(&format!("grpc_server_{series}{labels} {count}\n")), "{series}");
+        }
     });
 }

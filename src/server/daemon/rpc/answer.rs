@@ -1,23 +1,14 @@
 //! Outcomes become answers. Keys and values are shared with the store, not copied, until they are encoded.
 
-use std::collections::VecDeque;
-
-use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::membership::{Alarm, AlarmKind, Member};
 use kvorum_proto::{etcdserverpb as pb, mvccpb};
 use kvorum_state::mvcc::{
     DeleteResult, Event, EventKind, KeyValue, OpResult, PutResult, RangeResult, TxnResult,
 };
-use prost::Message;
-use tonic::Status;
 
-use super::grpc;
 use super::header;
 
 type Header = Option<pb::ResponseHeader>;
-
-/// A large answer is handed to the connection in parts of about this size.
-const PART_BYTES: usize = 256 * 1024;
 
 pub(super) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
     mvccpb::KeyValue {
@@ -45,38 +36,6 @@ pub(super) fn range(header: Header, result: RangeResult) -> pb::RangeResponse {
         more: result.more,
         count: result.count,
     }
-}
-
-/// The same answer, encoded with its frame, in parts. Costs time in proportion to the keys: for a large one
-/// it is called where it delays nobody.
-///
-/// # Errors
-/// As [`grpc::frame`].
-pub(super) fn range_in_parts(header: Header, result: RangeResult) -> Result<VecDeque<Bytes>, Status> {
-    const KVS_TAG: u8 = 2 << 3 | 2;
-    let rest = pb::RangeResponse { header, kvs: Vec::new(), more: result.more, count: result.count };
-    let kvs: Vec<_> = result.kvs.into_iter().map(key_value).collect();
-    let sizes = kvs.iter().map(|kv| {
-        let length = kv.encoded_len();
-        1 + prost::length_delimiter_len(length) + length
-    });
-    let length = rest.encoded_len() + sizes.sum::<usize>();
-    let prefix = grpc::frame_prefix(length)?;
-    let mut parts = VecDeque::new();
-    let mut part = BytesMut::with_capacity(PART_BYTES.min(length) + 1024);
-    part.put_slice(&prefix);
-    rest.encode_raw(&mut part);
-    for kv in kvs {
-        part.put_u8(KVS_TAG);
-        prost::encode_length_delimiter(kv.encoded_len(), &mut part).expect("the buffer grows as needed");
-        kv.encode_raw(&mut part);
-        if part.len() >= PART_BYTES {
-            parts.push_back(part.split().freeze());
-            part.reserve(PART_BYTES + 1024);
-        }
-    }
-    parts.push_back(part.freeze());
-    Ok(parts)
 }
 
 pub(super) fn put(header: Header, result: PutResult) -> pb::PutResponse {

@@ -8,26 +8,23 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
 use kvorum_bootstrap::ids;
 use kvorum_core::membership::{Change, Member, Refusal};
 use kvorum_core::types::{IF_MEMBERSHIP_HEADER, LogIndex, MANAGER_HEADER, MEMBERSHIP_HEADER, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_raft::{Condition, Handle};
 use kvorum_state::apply::{Command, Outcome};
-use tonic::Status;
+use tonic::{Response, Status};
 
-use super::gate::Gate;
-use super::grpc::Reply;
+use super::dispatch::Call;
 use super::header::Headers;
 use super::{answer, parse, status};
 
-const MEMBERSHIP: HeaderName = HeaderName::from_static(MEMBERSHIP_HEADER);
 const IF_MEMBERSHIP: HeaderName = HeaderName::from_static(IF_MEMBERSHIP_HEADER);
 const MANAGER: HeaderName = HeaderName::from_static(MANAGER_HEADER);
 
 pub(super) struct Cluster {
-    pub(super) gate: Arc<Gate>,
     pub(super) headers: Headers,
     pub(super) handle: Handle,
     /// Refuse changes that could cost the quorum (`--strict-reconfig-check`).
@@ -38,88 +35,78 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) async fn add(
+    pub(super) async fn member_add(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::MemberAddRequest,
-    ) -> Result<Reply<pb::MemberAddResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        let peer_urls = parse::peer_urls(&request.peer_ur_ls).map_err(status::of_invalid)?;
+        call: Call<pb::MemberAddRequest>,
+    ) -> Result<pb::MemberAddResponse, Status> {
+        let peer_urls = parse::peer_urls(&call.message.peer_ur_ls).map_err(status::of_invalid)?;
         let member = Member {
             id: ids::added_member_id(&peer_urls, unix_seconds()),
             peer_urls: peer_urls.iter().map(ToString::to_string).collect(),
-            is_learner: request.is_learner,
+            is_learner: call.message.is_learner,
             ..Member::default()
         };
-        let members = self.change(&headers, Change::Add(member.clone())).await?;
+        let members = self.change(&call.headers, Change::Add(member.clone())).await?;
         Ok(pb::MemberAddResponse {
             header: self.headers.without_revision(),
             member: Some(answer::member(member)),
             members,
-        }
-        .into())
+        })
     }
 
-    pub(super) async fn remove(
+    pub(super) async fn member_remove(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::MemberRemoveRequest,
-    ) -> Result<Reply<pb::MemberRemoveResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        let members = self.change(&headers, Change::Remove(MemberId(request.id))).await?;
-        Ok(pb::MemberRemoveResponse { header: self.headers.without_revision(), members }.into())
+        call: Call<pb::MemberRemoveRequest>,
+    ) -> Result<pb::MemberRemoveResponse, Status> {
+        let members = self.change(&call.headers, Change::Remove(MemberId(call.message.id))).await?;
+        Ok(pb::MemberRemoveResponse { header: self.headers.without_revision(), members })
     }
 
-    pub(super) async fn promote(
+    pub(super) async fn member_promote(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::MemberPromoteRequest,
-    ) -> Result<Reply<pb::MemberPromoteResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        let members = self.change(&headers, Change::Promote(MemberId(request.id))).await?;
-        Ok(pb::MemberPromoteResponse { header: self.headers.without_revision(), members }.into())
+        call: Call<pb::MemberPromoteRequest>,
+    ) -> Result<pb::MemberPromoteResponse, Status> {
+        let members = self.change(&call.headers, Change::Promote(MemberId(call.message.id))).await?;
+        Ok(pb::MemberPromoteResponse { header: self.headers.without_revision(), members })
     }
 
     /// New peer URLs, unchecked as in etcd. They are ordinary replicated state, no change of membership: the
     /// condition is looked at here, before the proposal.
-    pub(super) async fn update(
+    pub(super) async fn member_update(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::MemberUpdateRequest,
-    ) -> Result<Reply<pb::MemberUpdateResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        self.by_manager(&headers)?;
-        if let Some(seen) = condition(&headers)? {
+        call: Call<pb::MemberUpdateRequest>,
+    ) -> Result<pb::MemberUpdateResponse, Status> {
+        self.by_manager(&call.headers)?;
+        if let Some(seen) = condition(&call.headers)? {
             self.handle.read_index().await.map_err(status::of_raft)?;
             let now = self.headers.state.members().changed_at();
             if now != seen {
                 return Err(status::of_refusal(Refusal::Moved { seen: seen.0, now: now.0 }));
             }
         }
-        let (member, peer_urls) = (MemberId(request.id), request.peer_ur_ls);
+        let (member, peer_urls) = (MemberId(call.message.id), call.message.peer_ur_ls);
         let proposed = self.handle.propose(Command::UpdateMember { member, peer_urls }).await;
         let members = match proposed.map_err(status::of_raft)?.outcome {
             Outcome::Members(members) => answer::members(members),
             _ => answer::members(self.headers.state.members().to_vec()),
         };
-        Ok(pb::MemberUpdateResponse { header: self.headers.without_revision(), members }.into())
+        Ok(pb::MemberUpdateResponse { header: self.headers.without_revision(), members })
     }
 
-    pub(super) async fn list(
+    pub(super) async fn member_list(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::MemberListRequest,
-    ) -> Result<Reply<pb::MemberListResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        if request.linearizable {
+        call: Call<pb::MemberListRequest>,
+    ) -> Result<Response<pb::MemberListResponse>, Status> {
+        if call.message.linearizable {
             self.handle.read_index().await.map_err(status::of_raft)?;
         }
-        // Position and list are of one look: a condition on a newer position would let pass what it must stop.
+        // The index and the list come from one read. A newer index would let a stale condition pass.
         let members = self.headers.state.members();
-        let position = (MEMBERSHIP, HeaderValue::from(members.changed_at().0));
         let header = self.headers.without_revision();
         let message = pb::MemberListResponse { header, members: answer::members(members.to_vec()) };
-        Ok(Reply { message, header: Some(position) })
+        let mut response = Response::new(message);
+        response.metadata_mut().insert(MEMBERSHIP_HEADER, members.changed_at().0.into());
+        Ok(response)
     }
 
     async fn change(&self, headers: &HeaderMap, change: Change) -> Result<Vec<pb::Member>, Status> {

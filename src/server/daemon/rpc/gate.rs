@@ -1,6 +1,5 @@
-//! What every call must pass before it is looked at: etcd's interceptors, as plain checks.
+//! The checks of etcd's interceptors: the member's role, the client's API version and `hasleader`.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,9 +8,9 @@ use kvorum_core::clock::Clock;
 use kvorum_core::types::MemberId;
 use kvorum_raft::Handle;
 use kvorum_state::apply::State;
-use kvorum_state::watch::{CloseReason, Requests};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::status;
@@ -21,7 +20,7 @@ const REQUIRE_LEADER: &str = "hasleader";
 const CLIENT_API_VERSION: &str = "client-api-version";
 /// Election timeouts without a leader after which a running stream that requires one ends, as in etcd:
 /// to connect anew costs much more than to refuse a new request.
-const PATIENCE: u32 = 3;
+const LEADERLESS_TIMEOUTS_MAX: u32 = 3;
 
 pub(super) struct Gate {
     me: MemberId,
@@ -29,28 +28,11 @@ pub(super) struct Gate {
     is_founder: bool,
     handle: Handle,
     state: State,
-    streams: Arc<Mutex<Streams>>,
+    /// Cancelled and replaced to end the streams that require a leader.
+    leader_lost: Mutex<CancellationToken>,
+    draining: CancellationToken,
     /// By type and version.
     requests: IntCounterVec,
-}
-
-/// The running streams that require a leader.
-#[derive(Default)]
-struct Streams {
-    next: u64,
-    open: HashMap<u64, Requests>,
-}
-
-/// Held by a stream that requires a leader while it runs.
-pub(super) struct Registered {
-    number: u64,
-    streams: Arc<Mutex<Streams>>,
-}
-
-impl Drop for Registered {
-    fn drop(&mut self) {
-        self.streams.lock().open.remove(&self.number);
-    }
 }
 
 impl Gate {
@@ -59,26 +41,38 @@ impl Gate {
         is_founder: bool,
         handle: Handle,
         state: State,
+        draining: CancellationToken,
         requests: IntCounterVec,
     ) -> Self {
-        Gate { me, is_founder, handle, state, streams: Arc::default(), requests }
+        Gate { me, is_founder, handle, state, leader_lost: Mutex::default(), draining, requests }
     }
 
-    /// For a call of one request. A learner answers only what it can know by itself.
-    pub(super) fn unary(&self, headers: &HeaderMap, learners_may: bool) -> Result<(), Status> {
-        if !learners_may {
+    pub(super) fn admit_unary(&self, headers: &HeaderMap, allow_learner: bool) -> Result<(), Status> {
+        self.check(headers, "unary", allow_learner).map(|_| ())
+    }
+
+    /// Returns a future that resolves when the server must end the stream.
+    pub(super) fn admit_stream(
+        &self,
+        headers: &HeaderMap,
+        allow_learner: bool,
+    ) -> Result<impl Future<Output = Status> + use<>, Status> {
+        let requires_leader = self.check(headers, "stream", allow_learner)?;
+        let (leader_lost, draining) = (self.leader_lost.lock().clone(), self.draining.clone());
+        Ok(async move {
+            tokio::select! {
+                biased;
+                () = draining.cancelled() => status::stopped(),
+                () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
+            }
+        })
+    }
+
+    /// Returns whether the client requires a leader.
+    fn check(&self, headers: &HeaderMap, kind: &str, allow_learner: bool) -> Result<bool, Status> {
+        if !allow_learner {
             self.check_voter()?;
         }
-        self.check(headers, "unary").map(|_| ())
-    }
-
-    /// For a stream; a learner serves none of those we have. Answers whether the client requires a leader.
-    pub(super) fn stream(&self, headers: &HeaderMap) -> Result<bool, Status> {
-        self.check_voter()?;
-        self.check(headers, "stream")
-    }
-
-    fn check(&self, headers: &HeaderMap, kind: &str) -> Result<bool, Status> {
         let version =
             match headers.get(CLIENT_API_VERSION).map(|version| std::str::from_utf8(version.as_bytes())) {
                 Some(Err(_)) => return Err(status::invalid_client_api_version()),
@@ -102,18 +96,9 @@ impl Gate {
             _ => Ok(()),
         }
     }
-
-    /// Has the stream closed when the leader stays away.
-    pub(super) fn register(&self, stream: Requests) -> Registered {
-        let mut streams = self.streams.lock();
-        streams.next += 1;
-        let number = streams.next;
-        streams.open.insert(number, stream);
-        Registered { number, streams: self.streams.clone() }
-    }
 }
 
-/// Looks once per election timeout whether there is a leader; ends with the gate.
+/// Checks for a leader once per election timeout, until the gate is dropped.
 pub(super) async fn watch_leader(gate: Weak<Gate>, election: Duration, clock: Arc<dyn Clock>) {
     let mut without_leader = 0;
     loop {
@@ -124,9 +109,8 @@ pub(super) async fn watch_leader(gate: Weak<Gate>, election: Duration, clock: Ar
             continue;
         }
         without_leader += 1;
-        if without_leader >= PATIENCE {
-            let open = std::mem::take(&mut gate.streams.lock().open);
-            open.values().for_each(|stream| stream.close(CloseReason::NoLeader));
+        if without_leader >= LEADERLESS_TIMEOUTS_MAX {
+            std::mem::take(&mut *gate.leader_lost.lock()).cancel();
         }
     }
 }

@@ -1,28 +1,25 @@
 //! The KV service: reads, writes, transactions, compaction.
 //!
-//! A write goes gate -> quota -> parse -> propose -> answer; a read goes gate -> parse -> read index (unless it may be
-//! local) -> store -> answer. A read that may be large runs on a thread of its own, so that it delays nobody.
+//! A write checks the quota and is proposed. A read waits for a read index unless it is serializable. A read that
+//! may be large runs on the blocking pool, so that it does not delay other requests.
 
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures::Stream;
-use http::HeaderMap;
+use futures::{Stream, StreamExt, stream};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_raft::{Error, Handle};
 use kvorum_state::apply::{Command, Outcome};
 use kvorum_state::mvcc::{self, KeyRange, Op, RangeOp, RangeResult, Store, TxnOp, TxnResult};
 use kvorum_telemetry::metrics::Metrics;
-use prometheus::IntGauge;
 use prost::Message;
-use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::{Response, Status};
 
-use super::gate::Gate;
-use super::grpc::{Encoded, Reply, frame};
+use super::consensus::{Consensus, wrong_outcome};
+use super::dispatch::Call;
+use super::encoding::offload_if_large;
 use super::header::Headers;
 use super::quota::{self, Quota};
 use super::{answer, parse, status};
@@ -35,13 +32,10 @@ const BYTES_READ_IN_PLACE: u64 = 4 << 20;
 const FIRST_CHUNK_KEYS: i64 = 10;
 
 pub(super) struct Kv {
-    gate: Arc<Gate>,
     headers: Headers,
-    handle: Handle,
+    consensus: Consensus,
     store: Store,
     quota: Quota,
-    /// Cancelled when the cluster knows this member's name and client URLs.
-    published: CancellationToken,
     metrics: Metrics,
     txn_ops_max: usize,
     request_bytes_max: usize,
@@ -51,120 +45,97 @@ pub(super) struct Kv {
 
 impl Kv {
     pub(super) fn new(
-        gate: Arc<Gate>,
         headers: Headers,
         quota: Quota,
-        published: CancellationToken,
-        metrics: Metrics,
+        consensus: Consensus,
         txn_ops_max: usize,
         request_bytes_max: usize,
     ) -> Self {
-        let handle = headers.handle.clone();
+        let metrics = consensus.metrics.clone();
         let store = headers.state.store().clone();
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let large_reads = Arc::new(Semaphore::new(processors));
-        Kv {
-            gate,
-            headers,
-            handle,
-            store,
-            quota,
-            published,
-            metrics,
-            txn_ops_max,
-            request_bytes_max,
-            large_reads,
-        }
+        Kv { headers, consensus, store, quota, metrics, txn_ops_max, request_bytes_max, large_reads }
     }
 
     pub(super) async fn range(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::RangeRequest,
-    ) -> Result<Encoded, Status> {
-        self.gate.unary(&headers, request.serializable)?;
-        let op = parse::range(request).map_err(status::of_invalid)?;
+        call: Call<pb::RangeRequest>,
+    ) -> Result<Response<pb::RangeResponse>, Status> {
+        let op = parse::range(call.message).map_err(status::of_invalid)?;
         if !op.serializable {
-            self.read_index().await?;
+            self.consensus.read_index().await?;
         }
         if !self.may_be_large(&op.range) {
             let result = self.read(&op, Store::range)?;
-            return frame(&answer::range(self.headers.at(result.revision), result)).map(Encoded::Whole);
+            return Ok(answer::range(self.headers.at(result.revision), result).into());
         }
         let this = self.clone();
-        let parts = self.elsewhere(move || {
+        self.run_large_read(move |permit| {
             let result = this.read(&op, Store::range)?;
-            answer::range_in_parts(this.headers.at(result.revision), result)
-        });
-        parts.await.map(Encoded::Parts)
+            offload_if_large(answer::range(this.headers.at(result.revision), result), Some(permit))
+        })
+        .await
     }
 
     pub(super) async fn range_stream(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::RangeRequest,
+        call: Call<pb::RangeRequest>,
     ) -> Result<impl Stream<Item = Result<pb::RangeStreamResponse, Status>>, Status> {
-        self.gate.stream(&headers)?;
-        let op = parse::range(request).map_err(status::of_invalid)?;
+        let op = parse::range(call.message).map_err(status::of_invalid)?;
         parse::range_is_streamable(&op).map_err(Status::unimplemented)?;
         if !op.serializable {
-            self.read_index().await?;
+            self.consensus.read_index().await?;
         }
-        let chunks = Chunks::new(self, op);
-        Ok(futures::stream::try_unfold(chunks, Chunks::next))
+        let mut chunks = stream::try_unfold(Chunks::new(self, op), Chunks::next).boxed();
+        // The first chunk fixes the revision, so it must be read before the dispatcher's second access check.
+        let first = chunks.next().await;
+        Ok(stream::iter(first).chain(chunks))
     }
 
-    pub(super) async fn put(
-        self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::PutRequest,
-    ) -> Result<Reply<pb::PutResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        self.quota.admit(quota::cost_of_put(&request)).await?;
-        let op = parse::put(request).map_err(status::of_invalid)?;
-        match self.propose(Command::Put(op)).await? {
-            Outcome::Put(result) => Ok(answer::put(self.headers.at(result.revision), result).into()),
-            other => Err(wrong_outcome("put", &other)),
+    pub(super) async fn put(self: Arc<Self>, call: Call<pb::PutRequest>) -> Result<pb::PutResponse, Status> {
+        self.quota.admit(quota::cost_of_put(&call.message)).await?;
+        let op = parse::put(call.message).map_err(status::of_invalid)?;
+        match self.consensus.propose(&call.caller, Command::Put(op)).await? {
+            Outcome::Put(result) => Ok(answer::put(self.headers.at(result.revision), result)),
+            _ => Err(wrong_outcome("put")),
         }
     }
 
     pub(super) async fn delete_range(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::DeleteRangeRequest,
-    ) -> Result<Encoded, Status> {
-        self.gate.unary(&headers, false)?;
-        let op = parse::delete_range(request).map_err(status::of_invalid)?;
-        match self.propose(Command::DeleteRange(op)).await? {
+        call: Call<pb::DeleteRangeRequest>,
+    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+        let op = parse::delete_range(call.message).map_err(status::of_invalid)?;
+        match self.consensus.propose(&call.caller, Command::DeleteRange(op)).await? {
             Outcome::DeleteRange(result) => {
-                self.encoded(answer::delete_range(self.headers.at(result.revision), result)).await
+                offload_if_large(answer::delete_range(self.headers.at(result.revision), result), None)
             }
-            other => Err(wrong_outcome("delete range", &other)),
+            _ => Err(wrong_outcome("delete range")),
         }
     }
 
     pub(super) async fn txn(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::TxnRequest,
-    ) -> Result<Encoded, Status> {
-        self.gate.unary(&headers, false)?;
-        self.quota.admit(quota::cost_of_txn(&request)).await?;
-        let op = parse::txn(request, self.txn_ops_max).map_err(status::of_invalid)?;
-        let result = if parse::txn_is_read_only(&op) {
+        call: Call<pb::TxnRequest>,
+    ) -> Result<Response<pb::TxnResponse>, Status> {
+        self.quota.admit(quota::cost_of_txn(&call.message)).await?;
+        let is_read_only = parse::txn_is_read_only(&call.message);
+        let op = parse::txn(call.message, self.txn_ops_max).map_err(status::of_invalid)?;
+        let result = if is_read_only {
             self.read_txn(op).await?
         } else {
-            match self.propose(Command::Txn(op)).await? {
+            match self.consensus.propose(&call.caller, Command::Txn(op)).await? {
                 Outcome::Txn(result) => result,
-                other => return Err(wrong_outcome("txn", &other)),
+                _ => return Err(wrong_outcome("txn")),
             }
         };
-        self.encoded(answer::txn(self.headers.at(result.revision), result)).await
+        offload_if_large(answer::txn(self.headers.at(result.revision), result), None)
     }
 
     async fn read_txn(self: &Arc<Self>, op: TxnOp) -> Result<TxnResult, Status> {
         if !parse::txn_is_serializable(&op) {
-            self.read_index().await?;
+            self.consensus.read_index().await?;
         }
         let ranges = op.success.iter().chain(&op.failure).filter_map(|op| match op {
             Op::Range(range) => Some(&range.range),
@@ -176,24 +147,22 @@ impl Kv {
             return self.store.read_txn(&op).map_err(status::of_store);
         }
         let this = self.clone();
-        self.elsewhere(move || this.store.read_txn(&op).map_err(status::of_store)).await
+        self.run_large_read(move |_permit| this.store.read_txn(&op).map_err(status::of_store)).await
     }
 
     pub(super) async fn compact(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::CompactionRequest,
-    ) -> Result<Reply<pb::CompactionResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        let revision = Revision(request.revision);
-        let physical = request.physical;
-        self.propose(Command::Compact { revision, physical }).await?;
+        call: Call<pb::CompactionRequest>,
+    ) -> Result<pb::CompactionResponse, Status> {
+        let revision = Revision(call.message.revision);
+        let physical = call.message.physical;
+        self.consensus.propose(&call.caller, Command::Compact { revision, physical }).await?;
         if physical {
             let store = self.store.clone();
             // Waits for running reads; a panic of it has been reported where it happened.
             let _ = tokio::task::spawn_blocking(move || store.finish_compaction()).await;
         }
-        Ok(pb::CompactionResponse { header: self.headers.now() }.into())
+        Ok(pb::CompactionResponse { header: self.headers.now() })
     }
 
     /// `range` is [`Store::range`] or [`Store::range_piece`].
@@ -210,31 +179,6 @@ impl Kv {
         result.map_err(status::of_store)
     }
 
-    async fn read_index(&self) -> Result<(), Status> {
-        let server = &self.metrics.server;
-        let read = self.handle.read_index().await.inspect_err(|error| {
-            server.read_indexes_failed.inc();
-            if matches!(error, Error::Timeout) {
-                server.slow_read_indexes.inc();
-            }
-        });
-        read.map_err(status::of_raft)?;
-        // Clients take an answer for a sign that the member list names this member; etcd serves nobody before.
-        self.published.cancelled().await;
-        Ok(())
-    }
-
-    async fn propose(&self, command: Command) -> Result<Outcome, Status> {
-        let server = &self.metrics.server;
-        let _pending = Pending::count(&server.proposals_pending);
-        let proposed = self.handle.propose(command).await.inspect_err(|error| {
-            if !matches!(error, Error::Rejected(_)) {
-                server.proposals_failed.inc();
-            }
-        });
-        Ok(proposed.map_err(status::of_raft)?.outcome)
-    }
-
     fn may_be_large(&self, range: &KeyRange) -> bool {
         let store = &self.store;
         !matches!(range, KeyRange::One(_))
@@ -242,59 +186,24 @@ impl Kv {
                 || store.looks_at_more(range, KEYS_READ_IN_PLACE))
     }
 
-    /// Encodes an answer; a large one, as of ranges in a transaction, where that delays nobody.
-    async fn encoded(&self, message: impl Message + 'static) -> Result<Encoded, Status> {
-        if message.encoded_len() as u64 <= BYTES_READ_IN_PLACE {
-            return frame(&message).map(Encoded::Whole);
-        }
-        // A write is done, and its answer waits for no turn among large reads.
-        let bytes = tokio::task::spawn_blocking(move || frame(&message)).await;
-        bytes.unwrap_or_else(|_| Err(status::broken("encoding the response"))).map(Encoded::Whole)
-    }
-
-    /// Runs a large read on a thread of its own, when its turn comes.
-    async fn elsewhere<T: Send + 'static>(
+    /// Runs a read on the blocking pool. The next large read may start when `read` drops its permit.
+    async fn run_large_read<T: Send + 'static>(
         &self,
-        read: impl FnOnce() -> Result<T, Status> + Send + 'static,
+        read: impl FnOnce(OwnedSemaphorePermit) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let turn = self.large_reads.clone().acquire_owned().await.map_err(|_| status::stopped())?;
-        let read = move || {
-            let result = read();
-            drop(turn);
-            result
-        };
-        tokio::task::spawn_blocking(read).await.unwrap_or_else(|_| Err(status::broken("reading the range")))
+        let permit = self.large_reads.clone().acquire_owned().await.map_err(|_| status::stopped())?;
+        let result = tokio::task::spawn_blocking(move || read(permit)).await;
+        result.unwrap_or_else(|_| Err(status::broken("reading the range")))
     }
 }
 
-/// A proposal under way; also a client that goes away ends it.
-struct Pending<'a>(&'a IntGauge);
-
-impl<'a> Pending<'a> {
-    fn count(pending: &'a IntGauge) -> Self {
-        pending.inc();
-        Pending(pending)
-    }
-}
-
-impl Drop for Pending<'_> {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
-}
-
-fn wrong_outcome(of: &str, outcome: &Outcome) -> Status {
-    tracing::error!(command = of, ?outcome, "applied command returned the wrong result type");
-    status::broken("applying the request")
-}
-
-/// A range that is read and told piece by piece, all of it at the first piece's revision.
+/// A range that is read and sent piece by piece, all of it at the first piece's revision.
 struct Chunks {
     kv: Arc<Kv>,
-    /// What is left to read; None when all is told.
+    /// What is left to read; None when all is sent.
     rest: Option<RangeOp>,
-    /// Keys that were told, and that may still be told.
-    told: i64,
+    /// Keys that were sent, and that may still be sent.
+    sent: i64,
     left: i64,
     /// The store's revision when the stream began.
     begun: Option<Revision>,
@@ -303,20 +212,20 @@ struct Chunks {
 impl Chunks {
     fn new(kv: Arc<Kv>, mut op: RangeOp) -> Self {
         let left = if op.limit > 0 { op.limit } else { i64::MAX };
-        op.limit = FIRST_CHUNK_KEYS.min(left);
-        // What is left is found by the last key that was told.
-        op.sort = None;
-        Chunks { kv, rest: Some(op), told: 0, left, begun: None }
+        // A chunk resumes after the last key sent, so a range that is not in key order goes in one message.
+        op.sort = op.sort.filter(|sort| sort.target != mvcc::SortTarget::Key);
+        op.limit = if op.sort.is_some() { left } else { FIRST_CHUNK_KEYS.min(left) };
+        Chunks { kv, rest: Some(op), sent: 0, left, begun: None }
     }
 
     async fn next(mut self) -> Result<Option<(pb::RangeStreamResponse, Self)>, Status> {
         let Some(op) = self.rest.take() else { return Ok(None) };
         let kv = self.kv.clone();
-        // Only where the client's limit cuts are there keys to be counted that are never told.
+        // Only where the client's limit cuts are there keys to be counted that are never sent.
         let range = if op.limit == self.left { Store::range } else { Store::range_piece };
         let (op, result) = if kv.may_be_large(&op.range) {
             let this = kv.clone();
-            kv.elsewhere(move || this.read(&op, range).map(|result| (op, result))).await?
+            kv.run_large_read(move |_permit| this.read(&op, range).map(|result| (op, result))).await?
         } else {
             let result = kv.read(&op, range)?;
             (op, result)
@@ -327,8 +236,8 @@ impl Chunks {
 
     fn advance(&mut self, mut op: RangeOp, result: RangeResult) -> pb::RangeResponse {
         let revision = *self.begun.get_or_insert(result.revision);
-        let count = self.told + result.count;
-        self.told += result.kvs.len() as i64;
+        let count = self.sent + result.count;
+        self.sent += result.kvs.len() as i64;
         self.left -= result.kvs.len() as i64;
         let is_last = !result.more || self.left == 0 || op.count_only;
         let last_key = result.kvs.last().map(|kv| kv.key.clone());

@@ -1,9 +1,8 @@
-//! The Maintenance service: how this member is, and what keeps it so.
+//! The Maintenance service: status, alarms, hashes, snapshots and leader transfer.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use http::HeaderMap;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{CLUSTER_VERSION, ETCD_VERSION, MemberId, Revision};
 use kvorum_proto::etcdserverpb as pb;
@@ -13,15 +12,18 @@ use kvorum_state::mvcc::HashKv;
 use kvorum_telemetry::metrics::{Metrics, Seconds};
 use tonic::Status;
 
-use super::gate::Gate;
-use super::grpc::Reply;
+use super::access::Caller;
+use super::consensus::Consensus;
+use super::dispatch::{Call, ResponseStream};
 use super::header::Headers;
-use super::{answer, status};
+use super::snapshot::Snapshots;
+use super::{answer, downgrade, status};
 
 pub(super) struct Maintenance {
-    pub(super) gate: Arc<Gate>,
     pub(super) headers: Headers,
     pub(super) handle: Handle,
+    pub(super) consensus: Consensus,
+    pub(super) snapshots: Snapshots,
     /// `--quota-backend-bytes` with its default filled in.
     pub(super) quota_bytes: i64,
     pub(super) metrics: Metrics,
@@ -31,10 +33,8 @@ impl Maintenance {
     /// Local: says what this member knows, whether or not it has a leader.
     pub(super) async fn status(
         self: Arc<Self>,
-        headers: HeaderMap,
-        _request: pb::StatusRequest,
-    ) -> Result<Reply<pb::StatusResponse>, Status> {
-        self.gate.unary(&headers, true)?;
+        _: Call<pb::StatusRequest>,
+    ) -> Result<pb::StatusResponse, Status> {
         let raft = self.handle.status();
         let (state, store) = (&self.headers.state, self.headers.state.store());
         let mut errors = Vec::new();
@@ -63,21 +63,18 @@ impl Maintenance {
             storage_version: CLUSTER_VERSION.to_string(),
             db_size_quota: self.quota_bytes,
             downgrade_info: Some(pb::DowngradeInfo::default()),
-        }
-        .into())
+        })
     }
 
     /// Lists, raises and clears alarms. etcd sends even the listing through the log; a read barrier does.
     pub(super) async fn alarm(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::AlarmRequest,
-    ) -> Result<Reply<pb::AlarmResponse>, Status> {
+        call: Call<pb::AlarmRequest>,
+    ) -> Result<pb::AlarmResponse, Status> {
         use pb::alarm_request::AlarmAction;
-        self.gate.unary(&headers, false)?;
-        let kind = alarm_kind(request.alarm)?;
-        let member = MemberId(request.member_id);
-        let alarms = match (AlarmAction::try_from(request.action), kind) {
+        let kind = alarm_kind(call.message.alarm)?;
+        let member = MemberId(call.message.member_id);
+        let alarms = match (AlarmAction::try_from(call.message.action), kind) {
             (Ok(AlarmAction::Get), kind) => {
                 self.handle.read_index().await.map_err(status::of_raft)?;
                 let mut alarms = self.headers.state.alarms();
@@ -85,27 +82,27 @@ impl Maintenance {
                 alarms
             }
             (Ok(AlarmAction::Activate), Some(kind)) => {
-                self.propose(Command::RaiseAlarm(Alarm { member, kind })).await?
+                self.propose(&call.caller, Command::RaiseAlarm(Alarm { member, kind })).await?
             }
             (Ok(AlarmAction::Deactivate), Some(kind)) => {
-                self.propose(Command::ClearAlarm { member, kind: Some(kind) }).await?
+                self.propose(&call.caller, Command::ClearAlarm { member, kind: Some(kind) }).await?
             }
             // Nothing is named: etcd changes nothing and says so by an empty list.
             (Ok(AlarmAction::Activate | AlarmAction::Deactivate), None) => Vec::new(),
             (Err(_), _) => {
                 let text = format!(
                     "unknown alarm action {}; use 0 (get), 1 (activate) or 2 (deactivate)",
-                    request.action
+                    call.message.action
                 );
                 return Err(Status::invalid_argument(text));
             }
         };
         let alarms = alarms.iter().map(answer::alarm).collect();
-        Ok(pb::AlarmResponse { header: self.headers.now(), alarms }.into())
+        Ok(pb::AlarmResponse { header: self.headers.now(), alarms })
     }
 
-    async fn propose(&self, command: Command) -> Result<Vec<Alarm>, Status> {
-        match self.handle.propose(command).await.map_err(status::of_raft)?.outcome {
+    async fn propose(&self, caller: &Caller, command: Command) -> Result<Vec<Alarm>, Status> {
+        match self.consensus.propose(caller, command).await? {
             Outcome::Alarms(alarms) => Ok(alarms),
             _ => Ok(Vec::new()),
         }
@@ -115,39 +112,34 @@ impl Maintenance {
     /// serving for it.
     pub(super) async fn defragment(
         self: Arc<Self>,
-        headers: HeaderMap,
-        _request: pb::DefragmentRequest,
-    ) -> Result<Reply<pb::DefragmentResponse>, Status> {
-        self.gate.unary(&headers, false)?;
-        Ok(pb::DefragmentResponse { header: None }.into())
+        _: Call<pb::DefragmentRequest>,
+    ) -> Result<pb::DefragmentResponse, Status> {
+        Ok(pb::DefragmentResponse { header: None })
     }
 
     pub(super) async fn hash_kv(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::HashKvRequest,
-    ) -> Result<Reply<pb::HashKvResponse>, Status> {
-        self.gate.unary(&headers, false)?;
+        call: Call<pb::HashKvRequest>,
+    ) -> Result<pb::HashKvResponse, Status> {
         let (hash, now) =
-            self.hash_at(Revision(request.revision), &self.metrics.mvcc.hash_at_revision).await?;
+            self.hash_at(Revision(call.message.revision), &self.metrics.mvcc.hash_at_revision).await?;
         Ok(pb::HashKvResponse {
             header: self.headers.at(now),
             hash: hash.hash,
             compact_revision: hash.compact_revision.0,
             hash_revision: hash.hash_revision.0,
-        }
-        .into())
+        })
     }
 
-    /// For tests of etcd's kind: equal on members with equal key spaces.
-    pub(super) async fn hash(
-        self: Arc<Self>,
-        headers: HeaderMap,
-        _request: pb::HashRequest,
-    ) -> Result<Reply<pb::HashResponse>, Status> {
-        self.gate.unary(&headers, false)?;
+    /// Returns a hash of the keys, leases and auth state.
+    pub(super) async fn hash(self: Arc<Self>, _: Call<pb::HashRequest>) -> Result<pb::HashResponse, Status> {
         let (hash, now) = self.hash_at(Revision(0), &self.metrics.mvcc.hash).await?;
-        Ok(pb::HashResponse { header: self.headers.at(now), hash: hash.hash }.into())
+        let state = self.headers.state.clone();
+        let hash = tokio::task::spawn_blocking(move || state.hash_leases_and_auth(hash.hash)).await;
+        Ok(pb::HashResponse {
+            header: self.headers.at(now),
+            hash: hash.map_err(|_| status::broken("hashing"))?,
+        })
     }
 
     /// The hash, and the store's revision when it was taken.
@@ -158,17 +150,29 @@ impl Maintenance {
         hash.map_err(|_| status::broken("hashing"))?.map_err(status::of_store)
     }
 
+    pub(super) async fn snapshot(
+        self: Arc<Self>,
+        _: Call<pb::SnapshotRequest>,
+    ) -> Result<ResponseStream<pb::SnapshotResponse>, Status> {
+        self.snapshots.save().await
+    }
+
+    pub(super) async fn downgrade(
+        self: Arc<Self>,
+        call: Call<pb::DowngradeRequest>,
+    ) -> Result<pb::DowngradeResponse, Status> {
+        Ok(pb::DowngradeResponse { version: downgrade::evaluate(&call.message)?, header: self.headers.now() })
+    }
+
     pub(super) async fn move_leader(
         self: Arc<Self>,
-        headers: HeaderMap,
-        request: pb::MoveLeaderRequest,
-    ) -> Result<Reply<pb::MoveLeaderResponse>, Status> {
-        self.gate.unary(&headers, false)?;
+        call: Call<pb::MoveLeaderRequest>,
+    ) -> Result<pb::MoveLeaderResponse, Status> {
         if !self.handle.status().is_leader() {
             return Err(status::of_raft(raft::Error::NotLeader));
         }
-        self.handle.move_leader(MemberId(request.target_id)).await.map_err(status::of_raft)?;
-        Ok(pb::MoveLeaderResponse { header: None }.into())
+        self.handle.move_leader(MemberId(call.message.target_id)).await.map_err(status::of_raft)?;
+        Ok(pb::MoveLeaderResponse { header: None })
     }
 }
 

@@ -1,55 +1,70 @@
 //! The etcd v3 API over gRPC: one file per service.
 //!
-//! A call goes gate (may it be asked of this member now?) -> parse (proto to checked operation) -> the
-//! service's one function -> answer (outcome to proto), or status (error to etcd's code and text). `grpc`
-//! carries the bytes.
+//! A call passes through `middleware` (deadline, metrics), tonic's generated server (`methods`) and `dispatch`
+//! (gate, access check) to its handler. Handlers validate with `parse`, build responses with `answer`, and map
+//! errors to etcd's with `status`.
 
+mod access;
 mod answer;
+mod auth;
 mod cluster;
+mod concurrency;
+mod consensus;
+mod dispatch;
+mod downgrade;
+mod encoding;
 mod gate;
-mod grpc;
+#[doc(hidden)]
+pub mod gateway;
 mod header;
 mod health;
 mod kv;
+mod lease;
 mod maintenance;
+mod meter;
+mod methods;
+mod middleware;
 mod overlaps;
 mod parse;
 mod protocol;
 mod quota;
+mod snapshot;
 mod status;
 mod watch;
 
 #[cfg(test)]
 mod tests;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::routing::{any, post};
-use futures::Stream;
-use futures::future::Either;
-use http::{HeaderMap, Request, Response};
+use http::{Request, Response};
 use kvorum_core::clock::Clock;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_raft::Handle;
 use kvorum_state::apply::State;
 use kvorum_state::watch::Hub;
-use kvorum_telemetry::metrics::{Metrics, RpcKind};
-use prost::Message;
+use kvorum_telemetry::metrics::Metrics;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
+pub use self::access::{Access, AuthOptions};
+use self::auth::Auth;
 use self::cluster::Cluster;
+use self::concurrency::{Backend, Election, Lock};
+use self::consensus::Consensus;
+use self::dispatch::Dispatcher;
 use self::gate::Gate;
-use self::grpc::{Encoded, Meter, Reply};
 use self::header::Headers;
 use self::health::Health;
 use self::kv::Kv;
+use self::lease::Lease;
 use self::maintenance::Maintenance;
+use self::middleware::Routes;
 use self::quota::Quota;
+use self::snapshot::Snapshots;
 use self::watch::Watch;
 
 /// gRPC's own part of a message that may come in, above the request itself.
@@ -71,6 +86,17 @@ pub struct Services {
     /// Cancelled when the member stops serving clients.
     pub draining: CancellationToken,
     pub limits: Limits,
+    pub auth: AuthOptions,
+    /// `--enable-grpc-gateway`
+    pub gateway: bool,
+}
+
+/// The routes of gRPC and of the JSON gateway, which may be served on different ports.
+#[doc(hidden)]
+pub struct Routers {
+    pub grpc: Router,
+    /// Empty if the gateway is disabled.
+    pub gateway: Router,
 }
 
 /// The flags that bound or time what clients ask.
@@ -92,235 +118,150 @@ pub struct Limits {
     pub managed_membership: bool,
     /// `--quota-backend-bytes` as members report it: the default is filled in.
     pub quota_bytes: i64,
+    /// `--max-concurrent-streams`, which also limits the gateway's calls. Zero means no limit.
+    pub streams_max: u32,
+}
+
+impl Limits {
+    fn message_bytes_max(&self) -> usize {
+        self.request_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES)
+    }
 }
 
 impl Services {
-    /// The routes of all services; every other path is answered as gRPC answers an unknown method.
-    /// Must be called within the runtime that will serve them.
+    /// Returns the routes of all services. Must be called within the runtime that will serve them.
     pub fn routes(self) -> Router {
-        let Services {
-            cluster,
-            me,
-            is_founder,
-            handle,
-            state,
-            hub,
-            metrics,
-            clock,
-            published,
-            draining,
-            limits,
-        } = self;
+        let Routers { grpc, gateway } = self.routers();
+        grpc.merge(gateway)
+    }
+
+    /// Like [`Services::routes`], but keeps gRPC and the gateway apart.
+    #[doc(hidden)]
+    pub fn routers(self) -> Routers {
+        let message_bytes_max = self.limits.message_bytes_max();
+        let mut routes = Routes { router: Router::new(), metrics: self.metrics.clone(), message_bytes_max };
+        let dispatcher = self.start_dispatcher();
+        self.register_data_services(&mut routes, &dispatcher);
+        self.register_admin_services(&mut routes, &dispatcher);
+        let grpc = routes.router.route("/{service}/{method}", any(unknown));
+        let gateway = if self.gateway { self.gateway_routes(grpc.clone()) } else { Router::new() };
+        Routers { grpc, gateway }
+    }
+
+    fn start_dispatcher(&self) -> Dispatcher {
         let gate = Arc::new(Gate::new(
-            me,
-            is_founder,
-            handle.clone(),
-            state.clone(),
-            metrics.server.client_requests.clone(),
+            self.me,
+            self.is_founder,
+            self.handle.clone(),
+            self.state.clone(),
+            self.draining.clone(),
+            self.metrics.server.client_requests.clone(),
         ));
-        tokio::spawn(gate::watch_leader(Arc::downgrade(&gate), limits.election, clock.clone()));
-        let headers = Headers { cluster, me, handle: handle.clone(), state };
-        let bytes_max = limits.request_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES);
+        tokio::spawn(gate::watch_leader(Arc::downgrade(&gate), self.limits.election, self.clock.clone()));
+        let access =
+            Access::new(self.auth.clone(), self.handle.clone(), self.state.clone(), self.clock.clone());
+        Dispatcher { gate, access, map_denial: std::convert::identity }
+    }
+
+    fn register_data_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) {
+        let limits = &self.limits;
         let quota = Quota {
-            me,
-            handle: handle.clone(),
-            state: headers.state.clone(),
+            me: self.me,
+            handle: self.handle.clone(),
+            state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
         };
         let kv = Kv::new(
-            gate.clone(),
-            headers.clone(),
-            quota,
-            published,
-            metrics.clone(),
+            self.headers(),
+            quota.clone(),
+            self.consensus(),
             limits.txn_ops_max,
             limits.request_bytes_max,
         );
         let watch = Watch {
-            gate: gate.clone(),
-            headers: headers.clone(),
-            hub,
-            clock,
+            headers: self.headers(),
+            hub: self.hub.clone(),
+            clock: self.clock.clone(),
             progress_interval: limits.progress_interval,
-            message_bytes_max: bytes_max,
-            sent_events: metrics.mvcc.sent_events.clone(),
+            message_bytes_max: limits.message_bytes_max(),
+            sent_events: self.metrics.mvcc.sent_events.clone(),
         };
+        let backend = Arc::new(Backend {
+            dispatcher: dispatcher.clone(),
+            headers: self.headers(),
+            kv: Arc::new(kv),
+            lease: Arc::new(Lease::new(self.headers(), self.consensus(), quota, limits.election)),
+            watch: Arc::new(watch),
+            clock: self.clock.clone(),
+            draining: self.draining.clone(),
+        });
+        backend.kv.clone().register(routes, dispatcher);
+        backend.lease.clone().register(routes, dispatcher);
+        backend.watch.clone().register(routes, dispatcher);
+        let dispatcher = &Dispatcher { map_denial: concurrency::to_outer_error, ..dispatcher.clone() };
+        Arc::new(Lock(backend.clone())).register(routes, dispatcher);
+        Arc::new(Election(backend)).register(routes, dispatcher);
+    }
+
+    fn register_admin_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) {
         let cluster = Cluster {
-            gate: gate.clone(),
-            headers: headers.clone(),
-            handle: handle.clone(),
-            strict: limits.strict_reconfig,
-            learners_max: limits.learners_max,
-            managed: limits.managed_membership,
+            headers: self.headers(),
+            handle: self.handle.clone(),
+            strict: self.limits.strict_reconfig,
+            learners_max: self.limits.learners_max,
+            managed: self.limits.managed_membership,
         };
         let maintenance = Maintenance {
-            gate: gate.clone(),
-            headers,
-            handle,
-            quota_bytes: limits.quota_bytes,
-            metrics: metrics.clone(),
+            headers: self.headers(),
+            handle: self.handle.clone(),
+            consensus: self.consensus(),
+            snapshots: Snapshots::new(self.handle.clone(), self.metrics.clone(), self.draining.clone()),
+            quota_bytes: self.limits.quota_bytes,
+            metrics: self.metrics.clone(),
         };
-        let routes = Routes { router: Router::new(), metrics, bytes_max };
-        let routes = kv_routes(routes, &Arc::new(kv));
-        let routes = watch_routes(routes, Arc::new(watch));
-        let routes = cluster_routes(routes, &Arc::new(cluster));
-        let routes = maintenance_routes(routes, &Arc::new(maintenance));
-        let routes = health_routes(routes, &Arc::new(Health { gate, draining }));
-        routes.router.route("/{service}/{method}", any(unknown))
+        let auth =
+            Auth { access: dispatcher.access.clone(), headers: self.headers(), consensus: self.consensus() };
+        Arc::new(cluster).register(routes, dispatcher);
+        Arc::new(maintenance).register(routes, dispatcher);
+        Arc::new(auth).register(routes, dispatcher);
+        Arc::new(Health).register(routes, dispatcher);
+        methods::register_health_list(routes, dispatcher);
     }
-}
 
-fn kv_routes(routes: Routes, kv: &Arc<Kv>) -> Routes {
-    const KV: &str = "etcdserverpb.KV";
-    routes
-        .encoded(KV, "Range", kv, Kv::range)
-        .server_stream(KV, "RangeStream", kv, Kv::range_stream)
-        .unary(KV, "Put", kv, Kv::put)
-        .encoded(KV, "DeleteRange", kv, Kv::delete_range)
-        .encoded(KV, "Txn", kv, Kv::txn)
-        .unary(KV, "Compact", kv, Kv::compact)
-}
+    fn gateway_routes(self, grpc: Router) -> Router {
+        let (state, client_cert_auth) = (self.state, self.auth.client_cert_auth);
+        let options = gateway::Options {
+            message_bytes_max: self.limits.message_bytes_max(),
+            calls_max: self.limits.streams_max,
+            draining: self.draining,
+            rejects_common_name: Arc::new(move || client_cert_auth && state.auth().is_enabled()),
+        };
+        gateway::routes(grpc, options)
+    }
 
-fn watch_routes(routes: Routes, watch: Arc<Watch>) -> Routes {
-    routes.route("etcdserverpb.Watch", "Watch", RpcKind::BidiStream, move |meter, request| {
-        std::future::ready(watch.serve(meter, request))
-    })
-}
+    fn headers(&self) -> Headers {
+        Headers { cluster: self.cluster, me: self.me, handle: self.handle.clone(), state: self.state.clone() }
+    }
 
-fn cluster_routes(routes: Routes, cluster: &Arc<Cluster>) -> Routes {
-    const CLUSTER: &str = "etcdserverpb.Cluster";
-    routes
-        .unary(CLUSTER, "MemberAdd", cluster, Cluster::add)
-        .unary(CLUSTER, "MemberRemove", cluster, Cluster::remove)
-        .unary(CLUSTER, "MemberUpdate", cluster, Cluster::update)
-        .unary(CLUSTER, "MemberPromote", cluster, Cluster::promote)
-        .unary(CLUSTER, "MemberList", cluster, Cluster::list)
-}
-
-fn maintenance_routes(routes: Routes, maintenance: &Arc<Maintenance>) -> Routes {
-    const MAINTENANCE: &str = "etcdserverpb.Maintenance";
-    routes
-        .unary(MAINTENANCE, "Status", maintenance, Maintenance::status)
-        .unary(MAINTENANCE, "Alarm", maintenance, Maintenance::alarm)
-        .unary(MAINTENANCE, "Defragment", maintenance, Maintenance::defragment)
-        .unary(MAINTENANCE, "Hash", maintenance, Maintenance::hash)
-        .unary(MAINTENANCE, "HashKV", maintenance, Maintenance::hash_kv)
-        .unary(MAINTENANCE, "MoveLeader", maintenance, Maintenance::move_leader)
-}
-
-fn health_routes(routes: Routes, health: &Arc<Health>) -> Routes {
-    const HEALTH: &str = "grpc.health.v1.Health";
-    routes
-        .unary(HEALTH, "Check", health, Health::check)
-        .unary(HEALTH, "List", health, Health::list)
-        .server_stream(HEALTH, "Watch", health, Health::watch)
+    fn consensus(&self) -> Consensus {
+        Consensus {
+            handle: self.handle.clone(),
+            metrics: self.metrics.clone(),
+            published: self.published.clone(),
+        }
+    }
 }
 
 /// Returns routes that fail every call with `Unavailable`, for embedders. The server refuses HTTP/2 instead,
 /// because etcd's client does not retry a failed write on another member.
 pub fn not_running(why: impl Fn() -> String + Clone + Send + Sync + 'static) -> Router {
-    let refuse = move || std::future::ready(grpc::refuse(&status::not_running(&why())));
+    let refuse = move || std::future::ready(status::not_running(&why()).into_http::<Body>());
     Router::new().route("/{service}/{method}", post(refuse))
 }
 
-/// Calls of etcd's that wait for their issue, and calls that nobody has.
 async fn unknown(request: Request<Body>) -> Response<Body> {
     if protocol::is_grpc(&request) {
-        return grpc::refuse(&status::not_served(request.uri().path().trim_start_matches('/')));
+        return status::not_served(request.uri().path().trim_start_matches('/')).into_http();
     }
     protocol::not_found()
-}
-
-/// Collects the routes of all services, each with its counters.
-struct Routes {
-    router: Router,
-    metrics: Metrics,
-    /// Largest message of a client.
-    bytes_max: usize,
-}
-
-impl Routes {
-    fn route<F>(
-        mut self,
-        service: &'static str,
-        method: &'static str,
-        kind: RpcKind,
-        call: impl Fn(Meter, Request<Body>) -> F + Clone + Send + Sync + 'static,
-    ) -> Self
-    where
-        F: Future<Output = Response<Body>> + Send + 'static,
-    {
-        let meter = Meter::new(&self.metrics, kind, service, method);
-        let serve = move |request: Request<Body>| match protocol::is_grpc(&request) {
-            true => Either::Left(call(meter.clone(), request)),
-            false => Either::Right(std::future::ready(protocol::reject(&request))),
-        };
-        self.router = self.router.route(&format!("/{service}/{method}"), post(serve));
-        self
-    }
-
-    fn unary<S, Q, A, F>(
-        self,
-        service: &'static str,
-        method: &'static str,
-        to: &Arc<S>,
-        call: impl Fn(Arc<S>, HeaderMap, Q) -> F + Copy + Send + Sync + 'static,
-    ) -> Self
-    where
-        S: Send + Sync + 'static,
-        Q: Message + Default + 'static,
-        A: Message + 'static,
-        F: Future<Output = Result<Reply<A>, Status>> + Send + 'static,
-    {
-        let (to, bytes_max) = (to.clone(), self.bytes_max);
-        self.route(service, method, RpcKind::Unary, move |meter, request| {
-            let to = to.clone();
-            grpc::unary(meter, request, bytes_max, move |headers, message| async move {
-                let reply = call(to, headers, message).await?;
-                Ok((Encoded::Whole(grpc::frame(&reply.message)?), reply.header))
-            })
-        })
-    }
-
-    fn encoded<S, Q, F>(
-        self,
-        service: &'static str,
-        method: &'static str,
-        to: &Arc<S>,
-        call: impl Fn(Arc<S>, HeaderMap, Q) -> F + Copy + Send + Sync + 'static,
-    ) -> Self
-    where
-        S: Send + Sync + 'static,
-        Q: Message + Default + 'static,
-        F: Future<Output = Result<Encoded, Status>> + Send + 'static,
-    {
-        let (to, bytes_max) = (to.clone(), self.bytes_max);
-        self.route(service, method, RpcKind::Unary, move |meter, request| {
-            let to = to.clone();
-            grpc::unary(meter, request, bytes_max, move |headers, message| async move {
-                Ok((call(to, headers, message).await?, None))
-            })
-        })
-    }
-
-    fn server_stream<S, Q, A, M, F>(
-        self,
-        service: &'static str,
-        method: &'static str,
-        to: &Arc<S>,
-        call: impl Fn(Arc<S>, HeaderMap, Q) -> F + Copy + Send + Sync + 'static,
-    ) -> Self
-    where
-        S: Send + Sync + 'static,
-        Q: Message + Default + 'static,
-        A: Message + 'static,
-        M: Stream<Item = Result<A, Status>> + Send + 'static,
-        F: Future<Output = Result<M, Status>> + Send + 'static,
-    {
-        let (to, bytes_max) = (to.clone(), self.bytes_max);
-        self.route(service, method, RpcKind::ServerStream, move |meter, request| {
-            let to = to.clone();
-            grpc::server_stream(meter, request, bytes_max, move |headers, message| call(to, headers, message))
-        })
-    }
 }

@@ -111,8 +111,9 @@ fn check_key(key: &Bytes) -> Result<(), Invalid> {
 }
 
 /// Only ranges, so that nothing has to go through the log. A nested transaction counts as a write.
-pub(super) fn txn_is_read_only(txn: &TxnOp) -> bool {
-    txn.success.iter().chain(&txn.failure).all(|op| matches!(op, Op::Range(_)))
+pub(super) fn txn_is_read_only(txn: &pb::TxnRequest) -> bool {
+    let is_range = |op: &pb::RequestOp| matches!(op.request, Some(pb::request_op::Request::RequestRange(_)));
+    txn.success.iter().chain(&txn.failure).all(is_range)
 }
 
 /// For a read-only transaction: every part of it may be answered locally.

@@ -1,31 +1,36 @@
-//! The rules of gRPC over HTTP/2 for a request's content type, timeout and compression.
+//! The rules of gRPC over HTTP/2 for a request's content type, timeout and status.
 
-use std::io::Read;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
-use flate2::bufread::MultiGzDecoder;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
-use tonic::Status;
-use tonic::metadata::MetadataValue;
+use axum::response::IntoResponse;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use tonic::{Code, Status};
 
-use super::grpc;
+use super::status;
+
+/// The bytes before each message: a compression flag and a 32-bit length.
+pub(super) const PREFIX_BYTES: usize = 5;
 
 pub(super) fn is_grpc(request: &Request<Body>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let subtype = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
-    request.version() == Version::HTTP_2 && matches!(subtype, Some([] | [b'+' | b';', ..]))
+    request.method() == Method::POST
+        && request.version() == Version::HTTP_2
+        && matches!(subtype, Some([] | [b'+' | b';', ..]))
 }
 
 /// Returns the response to a request that has a method's path but is not gRPC.
 pub(super) fn reject(request: &Request<Body>) -> Response<Body> {
+    if request.method() != Method::POST {
+        return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")]).into_response();
+    }
     if request.version() != Version::HTTP_2 {
         return not_found();
     }
     let content_type = request.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let text = format!("invalid gRPC request content-type {:?}", content_type.unwrap_or_default());
-    let mut response = grpc::refuse(&Status::invalid_argument(text));
+    let mut response = Status::invalid_argument(text).into_http();
     *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     response
 }
@@ -63,30 +68,51 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
     }
 }
 
-/// Decompresses a message. Stops as soon as the result exceeds `bytes_max`.
-#[cold]
-pub(super) fn decompress(
-    encoding: Option<&HeaderValue>,
-    message: &[u8],
-    bytes_max: usize,
-) -> Result<Bytes, Status> {
-    let encoding = encoding.and_then(|value| value.to_str().ok()).unwrap_or_default();
-    if encoding != "gzip" {
-        let text = format!("grpc: Decompressor is not installed for grpc-encoding {encoding:?}");
-        let mut status = Status::unimplemented(text);
-        status.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("gzip"));
-        return Err(status);
+pub(super) fn trailers(status: &Status) -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    if status.add_header(&mut trailers).is_err() {
+        trailers.insert(Status::GRPC_STATUS, HeaderValue::from(status.code() as i32));
     }
-    let mut plain = Vec::new();
-    MultiGzDecoder::new(message)
-        .take((bytes_max as u64).saturating_add(1))
-        .read_to_end(&mut plain)
-        .map_err(|error| Status::internal(format!("grpc: failed to decompress the message: {error}")))?;
-    if plain.len() > bytes_max {
-        let text = format!("grpc: received message after decompression larger than max {bytes_max}");
-        return Err(Status::resource_exhausted(text));
-    }
-    Ok(plain.into())
+    trailers
+}
+
+/// Returns grpc-go's error for a codec error of tonic's, because clients match its code and text.
+///
+/// tonic's errors have no kind, so this matches their text. `tests/it/daemon/grpc.rs` detects a change.
+pub(super) fn translate_error(error: &Status) -> Option<Status> {
+    let text = error.message();
+    let mut sizes = text.split(' ').filter_map(|word| word.parse::<usize>().ok());
+    Some(match (error.code(), text.split([':', '`']).next()?) {
+        (Code::OutOfRange, "Error, decoded message length too large") => {
+            let (size, max) = (sizes.next()?, sizes.next()?);
+            Status::resource_exhausted(format!("grpc: received message larger than max ({size} vs. {max})"))
+        }
+        (Code::OutOfRange, "Error, encoded message length too large") => {
+            status::too_large(sizes.next()?, sizes.next()?)
+        }
+        (Code::ResourceExhausted, "Error decompressing") => {
+            let max = sizes.next()?;
+            Status::resource_exhausted(format!(
+                "grpc: received message after decompression larger than max {max}"
+            ))
+        }
+        (Code::Internal, "Error decompressing") => {
+            Status::internal(format!("grpc: failed to decompress the message:{}", text.split_once(':')?.1))
+        }
+        (Code::Unimplemented, "Content is compressed with ") => {
+            let encoding = text.split('`').nth(1)?;
+            Status::unimplemented(format!(
+                "grpc: Decompressor is not installed for grpc-encoding {encoding:?}"
+            ))
+        }
+        (Code::Internal, "failed to decode Protobuf message") => {
+            match text.ends_with("recursion limit reached") {
+                true => status::nested_too_deeply(),
+                false => Status::internal(format!("grpc: error unmarshalling request: {text}")),
+            }
+        }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

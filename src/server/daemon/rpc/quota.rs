@@ -12,7 +12,10 @@ use super::status;
 
 /// What etcd counts for a key beside key and value.
 const KEY_OVERHEAD_BYTES: u64 = 256;
+/// What etcd counts for a lease.
+pub(super) const LEASE_COST: u64 = 64;
 
+#[derive(Clone)]
 pub(super) struct Quota {
     pub(super) me: MemberId,
     pub(super) handle: Handle,

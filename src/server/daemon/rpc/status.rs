@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 use super::parse::Invalid;
 
 /// All texts of the server carry this in front.
-fn etcdserver(code: Code, text: &str) -> Status {
+pub(super) fn etcdserver(code: Code, text: &str) -> Status {
     Status::new(code, format!("etcdserver: {text}"))
 }
 
@@ -57,7 +57,7 @@ pub(super) fn not_running(why: &str) -> Status {
     Status::unavailable(format!("etcdserver: member is not running: {why}"))
 }
 
-/// A call of etcd's that we do not serve yet.
+/// Returns the error for an unknown method.
 pub(super) fn not_served(what: &str) -> Status {
     Status::unimplemented(format!("{what} is not supported by this version of kvorum"))
 }
@@ -92,6 +92,9 @@ pub(super) fn of_rejection(rejection: Rejection) -> Status {
         Rejection::FutureRevision => future_revision(),
         Rejection::KeyNotFound => etcdserver(Code::InvalidArgument, "key not found"),
         Rejection::LeaseNotFound => etcdserver(Code::NotFound, "requested lease not found"),
+        Rejection::LeaseExists => etcdserver(Code::FailedPrecondition, "lease already exists"),
+        Rejection::LeaseTtlTooLarge => etcdserver(Code::OutOfRange, "too large lease TTL"),
+        Rejection::Auth(error) => super::access::auth_status(error),
         Rejection::NoSpace => etcdserver(Code::ResourceExhausted, "mvcc: database space exceeded"),
         Rejection::Corrupt => etcdserver(Code::DataLoss, "corrupt cluster"),
         Rejection::Membership(refusal) => of_refusal(refusal),

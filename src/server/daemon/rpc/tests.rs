@@ -1,11 +1,9 @@
-//! The checks of requests, row by row, and the framing.
+//! The checks of requests, row by row.
 
 use bytes::Bytes;
-use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_state::mvcc::{KeyRange, KeyValue, RangeResult, Sort, SortTarget};
+use kvorum_state::mvcc::{KeyRange, Sort, SortTarget};
 use pb::request_op::Request;
-use prost::Message;
 
 use super::parse::{self, Invalid};
 
@@ -181,15 +179,12 @@ fn read_only_and_local_transactions_are_told_apart() {
         let range = pb::RangeRequest { key: key.into(), serializable: true, ..Default::default() };
         pb::RequestOp { request: Some(Request::RequestRange(range)) }
     };
-    let reads = of(txn(vec![local("a")], vec![range("b")]));
-    assert!(parse::txn_is_read_only(&reads) && !parse::txn_is_serializable(&reads));
-    let local_reads = of(txn(vec![local("a")], vec![]));
-    assert!(parse::txn_is_read_only(&local_reads) && parse::txn_is_serializable(&local_reads));
-    assert!(!parse::txn_is_read_only(&of(txn(vec![], vec![put("a")]))));
-    assert!(
-        !parse::txn_is_read_only(&of(txn(vec![nested(vec![], vec![])], vec![]))),
-        "nested counts as a write"
-    );
+    let reads = txn(vec![local("a")], vec![range("b")]);
+    assert!(parse::txn_is_read_only(&reads) && !parse::txn_is_serializable(&of(reads)));
+    let local_reads = txn(vec![local("a")], vec![]);
+    assert!(parse::txn_is_read_only(&local_reads) && parse::txn_is_serializable(&of(local_reads)));
+    assert!(!parse::txn_is_read_only(&txn(vec![], vec![put("a")])));
+    assert!(!parse::txn_is_read_only(&txn(vec![nested(vec![], vec![])], vec![])), "nested counts as a write");
 }
 
 #[test]
@@ -201,25 +196,4 @@ fn peer_urls_of_a_new_member_are_checked() {
     {
         assert_eq!(of(wrong), Err(Invalid::MemberUrls), "{wrong:?}");
     }
-}
-
-#[test]
-fn an_answer_in_parts_is_the_answer() {
-    let kvs: Vec<_> = (0..5000)
-        .map(|i| KeyValue {
-            key: format!("key{i}").into(),
-            value: vec![b'v'; 200].into(),
-            mod_revision: Revision(i),
-            ..Default::default()
-        })
-        .collect();
-    let result = RangeResult { revision: Revision(9), kvs, count: 7000, more: true };
-    let header = Some(pb::ResponseHeader { member_id: 5, ..Default::default() });
-    let parts = super::answer::range_in_parts(header, result.clone()).expect("clients take it");
-    assert!(parts.len() > 2, "a megabyte is more than one part");
-    let bytes: Vec<u8> = parts.into_iter().flatten().collect();
-    assert_eq!(bytes[0], 0, "not compressed");
-    assert_eq!(u32::from_be_bytes([bytes[1], bytes[2], bytes[3], bytes[4]]) as usize, bytes.len() - 5);
-    let decoded = pb::RangeResponse::decode(&bytes[5..]).expect("a whole message");
-    assert_eq!(decoded, super::answer::range(header, result));
 }

@@ -9,22 +9,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
-use futures::Stream;
-use http::{Request, Response};
+use futures::{Stream, StreamExt};
 use kvorum_core::clock::{Clock, Sleep};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::mvcc::Store;
-use kvorum_state::watch::{self, CatchUp, CaughtUp, CloseReason, Hub, Message, Next, Requests, WatchId};
+use kvorum_state::watch::{
+    self, CatchUp, CaughtUp, CloseReason, Hub, Message, Next, Refused, Requests, WatchId,
+};
 use prometheus::IntCounter;
 use prost::Message as _;
 use rand::Rng;
 use tokio::task::{AbortHandle, JoinHandle};
 use tonic::Status;
 
-use super::gate::{Gate, Registered};
-use super::grpc::{self, Messages, Meter};
+use super::dispatch::{Call, MessageError, RequestStream};
 use super::header::Headers;
 use super::{answer, parse, status};
 
@@ -32,7 +31,6 @@ use super::{answer, parse, status};
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct Watch {
-    pub(super) gate: Arc<Gate>,
     pub(super) headers: Headers,
     pub(super) hub: Hub,
     pub(super) clock: Arc<dyn Clock>,
@@ -43,19 +41,24 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn serve(&self, meter: Meter, request: Request<Body>) -> Response<Body> {
-        let (parts, body) = request.into_parts();
-        let requires_leader = match self.gate.stream(&parts.headers) {
-            Ok(requires_leader) => requires_leader,
-            Err(status) => return grpc::refuse(&status),
-        };
+    pub(super) fn watch(self: Arc<Self>, call: Call<RequestStream<pb::WatchRequest>>) -> Responses {
+        let mut responses = self.open();
+        responses.reader = Some(tokio::spawn(read(call.message, responses.requests.clone())).abort_handle());
+        responses
+    }
+
+    /// Opens a stream with a single watcher.
+    pub(super) fn watch_one(&self, call: Call<pb::WatchCreateRequest>) -> Responses {
+        let responses = self.open();
+        responses.requests.create(parse::watch_create(call.message));
+        responses
+    }
+
+    fn open(&self) -> Responses {
         let stream = self.hub.stream();
         let requests = stream.requests();
-        let messages = Messages::new(&parts.headers, body, self.message_bytes_max);
-        let reader = tokio::spawn(read(messages, requests.clone()));
-        let answers = Answers {
-            _registered: requires_leader.then(|| self.gate.register(requests.clone())),
-            reader: reader.abort_handle(),
+        Responses {
+            reader: None,
             headers: self.headers.clone(),
             store: self.headers.state.store().clone(),
             requests,
@@ -67,20 +70,31 @@ impl Watch {
             fragment_bytes: self.message_bytes_max,
             sent_events: self.sent_events.clone(),
             ended: false,
-        };
-        grpc::streaming(meter, &parts.headers, answers)
+        }
     }
 }
 
-/// Does what the client asks until it has no more to ask; its watchers go on.
-async fn read(mut messages: Messages, requests: Requests) {
+/// Returns the reason for a watch that the access check denied. etcd's client signs in again on the first three.
+fn denial_reason(status: &Status) -> Refused {
+    [Refused::InvalidAuthToken, Refused::OldAuthRevision, Refused::UserEmpty]
+        .into_iter()
+        .find(|reason| reason.to_string().ends_with(status.message()))
+        .unwrap_or(Refused::PermissionDenied)
+}
+
+/// Handles requests until the client closes its side of the stream. Its watchers continue after that.
+async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests) {
     use pb::watch_request::RequestUnion;
     loop {
         std::future::poll_fn(|context| requests.poll_ready(context)).await;
         let request: pb::WatchRequest = match messages.next().await {
-            Ok(Some(request)) => request,
-            Ok(None) => return,
-            Err(error) => {
+            Some(Ok(request)) => request,
+            None => return,
+            Some(Err(MessageError::Denied(status))) => {
+                requests.refuse(denial_reason(&status));
+                continue;
+            }
+            Some(Err(MessageError::Unreadable(error))) => {
                 tracing::debug!(%error, "failed to read from watch stream");
                 return requests.close(CloseReason::Unreadable);
             }
@@ -119,10 +133,9 @@ impl Ticks {
     }
 }
 
-/// What goes to the client.
-struct Answers {
-    _registered: Option<Registered>,
-    reader: AbortHandle,
+/// The responses of one stream. Dropping it cancels the watchers.
+pub(super) struct Responses {
+    reader: Option<AbortHandle>,
     headers: Headers,
     store: Store,
     requests: Requests,
@@ -137,13 +150,15 @@ struct Answers {
     ended: bool,
 }
 
-impl Drop for Answers {
+impl Drop for Responses {
     fn drop(&mut self) {
-        self.reader.abort();
+        if let Some(reader) = &self.reader {
+            reader.abort();
+        }
     }
 }
 
-impl Stream for Answers {
+impl Stream for Responses {
     type Item = Result<pb::WatchResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -177,7 +192,7 @@ impl Stream for Answers {
     }
 }
 
-impl Answers {
+impl Responses {
     fn catch_up(&mut self, catch_up: CatchUp) -> Option<Message> {
         if catch_up.is_short(&self.store) {
             let done = catch_up.run(&self.store);

@@ -265,6 +265,12 @@ impl Requests {
         self.shared.output.wake();
     }
 
+    /// Rejects a create request. Clients match creates to responses by order, so this goes through the queue.
+    #[doc(hidden)]
+    pub fn refuse(&self, reason: Refused) {
+        self.shared.push(Message::Refused { reason, revision: self.hub.inner.store.revision() });
+    }
+
     fn refusal_or_id(&self, create: &Create, state: &mut State) -> Result<WatchId, Refused> {
         if create.start < Revision(0) {
             return Err(Refused::NegativeStart);

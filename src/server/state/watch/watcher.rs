@@ -62,6 +62,14 @@ pub enum Refused {
     EmptyRange,
     #[error("etcdserver: mvcc: required revision has been compacted")]
     NegativeStart,
+    #[error("rpc error: code = Unauthenticated desc = etcdserver: invalid auth token")]
+    InvalidAuthToken,
+    #[error("rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old")]
+    OldAuthRevision,
+    #[error("rpc error: code = InvalidArgument desc = etcdserver: user name is empty")]
+    UserEmpty,
+    #[error("rpc error: code = PermissionDenied desc = etcdserver: permission denied")]
+    PermissionDenied,
 }
 
 /// Why the server ends a stream.

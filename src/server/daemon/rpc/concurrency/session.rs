@@ -1,0 +1,95 @@
+//! An in-process client of the KV, Lease and Watch services, with the permissions of one caller.
+
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, future, stream};
+use kvorum_core::clock::Clock;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::mvccpb::Event;
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Response, Status};
+
+use crate::rpc::access::Caller;
+use crate::rpc::dispatch::{Dispatcher, Kind, ResponseStream};
+use crate::rpc::header::Headers;
+use crate::rpc::kv::Kv;
+use crate::rpc::lease::Lease;
+use crate::rpc::watch::Watch;
+
+/// The services that locks and elections are built on.
+pub(in crate::rpc) struct Backend {
+    pub(in crate::rpc) dispatcher: Dispatcher,
+    pub(in crate::rpc) headers: Headers,
+    pub(in crate::rpc) kv: Arc<Kv>,
+    pub(in crate::rpc) lease: Arc<Lease>,
+    pub(in crate::rpc) watch: Arc<Watch>,
+    pub(in crate::rpc) clock: Arc<dyn Clock>,
+    pub(in crate::rpc) draining: CancellationToken,
+}
+
+pub(super) struct Session {
+    pub(super) backend: Arc<Backend>,
+    pub(super) caller: Caller,
+}
+
+impl Session {
+    pub(super) fn new(backend: &Arc<Backend>, caller: Caller) -> Self {
+        Session { backend: backend.clone(), caller }
+    }
+
+    pub(super) async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
+        let Backend { dispatcher, kv, .. } = &*self.backend;
+        let response =
+            dispatcher.on_behalf_of(&self.caller, Kind::Read, request, |call| kv.clone().range(call));
+        response.await.map(Response::into_inner).map_err(to_outer_error)
+    }
+
+    pub(super) async fn delete(
+        &self,
+        request: pb::DeleteRangeRequest,
+    ) -> Result<pb::DeleteRangeResponse, Status> {
+        let Backend { dispatcher, kv, .. } = &*self.backend;
+        let response = dispatcher
+            .on_behalf_of(&self.caller, Kind::Action, request, |call| kv.clone().delete_range(call));
+        response.await.map(Response::into_inner).map_err(to_outer_error)
+    }
+
+    pub(super) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
+        let Backend { dispatcher, kv, .. } = &*self.backend;
+        let kind = crate::rpc::methods::txn_kind(&request);
+        let response = dispatcher.on_behalf_of(&self.caller, kind, request, |call| kv.clone().txn(call));
+        response.await.map(Response::into_inner).map_err(to_outer_error)
+    }
+
+    /// Grants a lease and returns its ID.
+    pub(super) async fn grant(&self, ttl: i64) -> Result<i64, Status> {
+        let Backend { dispatcher, lease, .. } = &*self.backend;
+        let request = pb::LeaseGrantRequest { ttl, id: 0 };
+        let response = dispatcher
+            .on_behalf_of(&self.caller, Kind::Action, request, |call| lease.clone().lease_grant(call));
+        response.await.map(|granted| granted.id).map_err(to_outer_error)
+    }
+
+    /// Returns the events after the revision in `header`. The stream ends if they have been compacted.
+    pub(super) async fn watch_after(
+        &self,
+        header: Option<pb::ResponseHeader>,
+        request: pb::WatchCreateRequest,
+    ) -> Result<ResponseStream<Event>, Status> {
+        let Backend { dispatcher, watch, .. } = &*self.backend;
+        let request =
+            pb::WatchCreateRequest { start_revision: header.unwrap_or_default().revision + 1, ..request };
+        let responses = dispatcher
+            .on_behalf_of(&self.caller, Kind::Read, request, |call| future::ok(watch.watch_one(call)));
+        let responses = responses
+            .await
+            .map_err(to_outer_error)?
+            .try_take_while(|response| future::ok(!response.canceled));
+        Ok(responses.map_ok(|response| stream::iter(response.events).map(Ok)).try_flatten().boxed())
+    }
+}
+
+/// etcd reports the error of an inner request as `Unknown`. `Unavailable` is kept, so that clients can retry.
+pub(in crate::rpc) fn to_outer_error(status: Status) -> Status {
+    if status.code() == Code::Unavailable { status } else { Status::unknown(status.message()) }
+}

@@ -1,0 +1,179 @@
+//! The single path from a decoded request to its handler.
+//!
+//! Every call passes the gate, is authenticated and is authorized here. A handler takes a [`Call`], which only
+//! this module can create, and only for a message that has an access policy ([`Guarded`]).
+
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
+use http::HeaderMap;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::access::{Access, Caller, Guarded};
+use super::gate::Gate;
+
+/// An authorized request.
+pub(super) struct Call<Q> {
+    pub(super) caller: Caller,
+    pub(super) headers: HeaderMap,
+    pub(super) message: Q,
+    _authorized: (),
+}
+
+/// How the dispatcher treats a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Has an effect, so its response stands even if the caller has lost its permissions since.
+    Action,
+    /// Is authorized again after the handler, against auth state at least as new as the data that it returns.
+    Read,
+    /// A read that a learner may serve.
+    LocalRead,
+}
+
+/// Why a message of a client's stream was not delivered.
+pub(super) enum MessageError {
+    /// The caller lacks a permission. The stream continues.
+    Denied(Status),
+    /// The stream is broken and ends.
+    Unreadable(Status),
+}
+
+/// A client's stream, in which each message is authorized separately.
+pub(super) type RequestStream<Q> = BoxStream<'static, Result<Q, MessageError>>;
+pub(super) type ResponseStream<A> = BoxStream<'static, Result<A, Status>>;
+
+#[derive(Clone)]
+pub(super) struct Dispatcher {
+    pub(super) gate: Arc<Gate>,
+    pub(super) access: Access,
+    /// Converts a denial to the error that the service reports.
+    pub(super) map_denial: fn(Status) -> Status,
+}
+
+impl Dispatcher {
+    pub(super) async fn unary<Q, A, R, F>(
+        &self,
+        kind: Kind,
+        request: Request<Q>,
+        handler: impl FnOnce(Call<Q>) -> F,
+    ) -> Result<Response<A>, Status>
+    where
+        Q: Guarded + Clone + Sync,
+        R: Into<Response<A>>,
+        F: Future<Output = Result<R, Status>>,
+    {
+        self.gate.admit_unary(request.metadata().as_ref(), kind == Kind::LocalRead)?;
+        let call = self.authenticate(request).await;
+        self.run(kind, call, handler).await.map(Into::into)
+    }
+
+    pub(super) async fn server_stream<Q, A, S, F>(
+        &self,
+        kind: Kind,
+        request: Request<Q>,
+        handler: impl FnOnce(Call<Q>) -> F,
+    ) -> Result<Response<ResponseStream<A>>, Status>
+    where
+        Q: Guarded + Clone + Sync,
+        A: 'static,
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+        F: Future<Output = Result<S, Status>>,
+    {
+        let interrupt = self.gate.admit_stream(request.metadata().as_ref(), kind == Kind::LocalRead)?;
+        let call = self.authenticate(request).await;
+        Ok(Response::new(interruptible(self.run(kind, call, handler).await?, interrupt)))
+    }
+
+    pub(super) async fn bidi_stream<Q, A, S>(
+        &self,
+        request: Request<Streaming<Q>>,
+        handler: impl FnOnce(Call<RequestStream<Q>>) -> S,
+    ) -> Result<Response<ResponseStream<A>>, Status>
+    where
+        Q: Guarded + Send + Sync + 'static,
+        A: 'static,
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+    {
+        let interrupt = self.gate.admit_stream(request.metadata().as_ref(), false)?;
+        let Call { caller, headers, message, .. } = self.authenticate(request).await;
+        let message = authorize_each(self.access.clone(), caller.clone(), message);
+        let responses = handler(Call { caller, headers, message, _authorized: () });
+        Ok(Response::new(interruptible(responses, interrupt)))
+    }
+
+    /// Runs a request that one service makes to another, with the permissions of `caller`.
+    pub(super) async fn on_behalf_of<Q, R, F>(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        message: Q,
+        handler: impl FnOnce(Call<Q>) -> F,
+    ) -> Result<R, Status>
+    where
+        Q: Guarded + Clone + Sync,
+        F: Future<Output = Result<R, Status>>,
+    {
+        let call = Call { caller: caller.clone(), headers: HeaderMap::new(), message, _authorized: () };
+        self.run(kind, call, handler).await
+    }
+
+    async fn authenticate<Q>(&self, request: Request<Q>) -> Call<Q> {
+        let (metadata, extensions, message) = request.into_parts();
+        let headers = metadata.into_headers();
+        let caller = self.access.authenticate(&headers, &extensions).await;
+        Call { caller, headers, message, _authorized: () }
+    }
+
+    async fn run<Q, R, F>(
+        &self,
+        kind: Kind,
+        call: Call<Q>,
+        handler: impl FnOnce(Call<Q>) -> F,
+    ) -> Result<R, Status>
+    where
+        Q: Guarded + Clone + Sync,
+        F: Future<Output = Result<R, Status>>,
+    {
+        self.access.authorize(&call.caller, &call.message).await.map_err(self.map_denial)?;
+        let read = (kind != Kind::Action).then(|| (call.caller.clone(), call.message.clone()));
+        let result = handler(call).await;
+        if let Some((caller, message)) = read {
+            caller.check(&message).map_err(self.map_denial)?;
+        }
+        result
+    }
+}
+
+fn authorize_each<Q>(access: Access, caller: Caller, messages: Streaming<Q>) -> RequestStream<Q>
+where
+    Q: Guarded + Send + Sync + 'static,
+{
+    // Boxed because `unfold` moves its state for every message.
+    stream::unfold(Some(Box::new((access, caller, messages))), |state| async move {
+        let mut state = state?;
+        let (access, caller, messages) = &mut *state;
+        let message = match messages.next().await? {
+            Ok(message) => message,
+            Err(status) => return Some((Err(MessageError::Unreadable(status)), None)),
+        };
+        let allowed = access.authorize(caller, &message).await;
+        Some((allowed.map(|()| message).map_err(MessageError::Denied), Some(state)))
+    })
+    .boxed()
+}
+
+/// Ends a stream with the status of `interrupt`, after the responses that are ready.
+fn interruptible<A: 'static>(
+    responses: impl Stream<Item = Result<A, Status>> + Send + 'static,
+    interrupt: impl Future<Output = Status> + Send + 'static,
+) -> ResponseStream<A> {
+    let (mut responses, mut interrupt) = (Box::pin(responses), Box::pin(stream::once(interrupt)));
+    stream::poll_fn(move |context| match responses.poll_next_unpin(context) {
+        Poll::Pending => interrupt.poll_next_unpin(context).map(|status| status.map(Err)),
+        ready => ready,
+    })
+    .boxed()
+}

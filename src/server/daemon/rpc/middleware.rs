@@ -1,0 +1,139 @@
+//! Adds what tonic's generated servers lack: the content type check, deadlines, metrics and grpc-go's errors.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::Router;
+use axum::body::Body;
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response};
+use http_body::Frame;
+use kvorum_telemetry::metrics::{Metrics, RpcKind};
+use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
+use tonic::codegen::BoxFuture;
+use tonic::{Code, Status};
+use tower::Service;
+
+use super::meter::{Meter, MeteredBody, MeteredCall};
+use super::{encoding, protocol, status};
+
+type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
+
+/// Builds a router with one route per gRPC method.
+pub(super) struct Routes {
+    pub(super) router: Router,
+    pub(super) metrics: Metrics,
+    /// The size limit for a client's message.
+    pub(super) message_bytes_max: usize,
+}
+
+impl Routes {
+    /// Routes a method to a tonic server, which is always ready.
+    pub(super) fn add<S>(&mut self, service: &'static str, method: &'static str, kind: RpcKind, server: S)
+    where
+        S: Service<Request<MeteredBody>, Future = ServerFuture> + Clone + Send + Sync + 'static,
+    {
+        let meter = Arc::new(Meter::new(&self.metrics, kind, service, method));
+        let server = Box::new(move |request| server.clone().call(request));
+        self.route(&format!("/{service}/{method}"), Arc::new(Method { kind, meter, server }));
+    }
+
+    fn route(&mut self, path: &str, method: Arc<Method>) {
+        let service = tower::service_fn(move |request| method.clone().serve(request));
+        self.router = std::mem::take(&mut self.router).route_service(path, service);
+    }
+}
+
+struct Method {
+    kind: RpcKind,
+    meter: Arc<Meter>,
+    server: Box<dyn Fn(Request<MeteredBody>) -> ServerFuture + Send + Sync>,
+}
+
+impl Method {
+    async fn serve(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        if !protocol::is_grpc(&request) {
+            return Ok(protocol::reject(&request));
+        }
+        let call = self.meter.clone().start();
+        let deadline = match protocol::timeout(request.headers()) {
+            Ok(timeout) => timeout.and_then(|timeout| call.started.checked_add(timeout)).map(Instant::from),
+            Err(status) => return Ok(self.respond(call, None, status.into_http())),
+        };
+        let response = (self.server)(request.map(|body| call.count_received(body)));
+        let Ok(response) = match deadline {
+            Some(deadline) => timeout_at(deadline, response)
+                .await
+                .unwrap_or_else(|_| Ok(status::deadline_exceeded().into_http())),
+            None => response.await,
+        };
+        let response = encoding::prepare_body(response).await;
+        Ok(self.respond(call, deadline, response))
+    }
+
+    fn respond(
+        &self,
+        mut call: MeteredCall,
+        deadline: Option<Instant>,
+        mut response: Response<tonic::body::Body>,
+    ) -> Response<Body> {
+        if let Some(code) = translate_status(response.headers_mut()) {
+            call.finish(code);
+            return response.map(|_| Body::empty());
+        }
+        let expiry = if self.kind == RpcKind::Unary {
+            call.finish(Code::Ok);
+            None
+        } else {
+            deadline.map(|deadline| Box::pin(sleep_until(deadline)))
+        };
+        response.map(|body| Body::new(ResponseBody { body, call, expiry }))
+    }
+}
+
+/// Rewrites an error of tonic's to grpc-go's. Returns the code, if the headers or trailers contain a status.
+fn translate_status(headers: &mut HeaderMap) -> Option<Code> {
+    if headers.get(Status::GRPC_STATUS)? == "0" {
+        return Some(Code::Ok);
+    }
+    let status = Status::from_header_map(headers)?;
+    let Some(translated) = protocol::translate_error(&status) else { return Some(status.code()) };
+    headers.extend(protocol::trailers(&translated));
+    Some(translated.code())
+}
+
+struct ResponseBody {
+    body: tonic::body::Body,
+    call: MeteredCall,
+    expiry: Option<Pin<Box<Sleep>>>,
+}
+
+impl http_body::Body for ResponseBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let is_expired = self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready());
+        let frame = match is_expired {
+            true => Some(Frame::trailers(protocol::trailers(&status::deadline_exceeded()))),
+            false => ready!(Pin::new(&mut self.body).poll_frame(context)).transpose()?,
+        };
+        let Some(mut frame) = frame else { return Poll::Ready(None) };
+        if let Some(data) = frame.data_ref() {
+            self.call.count_sent(data);
+        } else if let Some(code) = frame.trailers_mut().and_then(translate_status) {
+            self.call.finish(code);
+            (self.body, self.expiry) = (tonic::body::Body::empty(), None);
+        }
+        Poll::Ready(Some(Ok(frame)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
