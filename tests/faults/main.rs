@@ -10,6 +10,7 @@ mod common;
 mod availability;
 mod disk;
 mod history;
+mod leases;
 mod network;
 mod schedule;
 mod seeded;

@@ -9,26 +9,49 @@ use crate::common::bench::{Turn, story};
 use crate::common::call::{add_member, promote_member, remove_member};
 use crate::common::cluster::Plan;
 use crate::disk::SlowDisk;
+use crate::leases::LeaseWorkload;
 use crate::schedule::{Fault, Schedule, Step, healthy_majority};
 use crate::testbed::Testbed;
 
 macro_rules! seeds {
-    ($($name:ident = $seed:literal)*) => {$(
+    ($workload:expr; $($name:ident = $seed:literal)*) => {$(
         #[test]
         fn $name() {
-            run($seed);
+            run($seed, $workload);
         }
     )*};
 }
 
 seeds! {
+    Workload::Keys;
     seed_01 = 1  seed_02 = 2  seed_03 = 3  seed_04 = 4  seed_05 = 5
     seed_06 = 6  seed_07 = 7  seed_08 = 8  seed_09 = 9  seed_10 = 10
     seed_11 = 11 seed_12 = 12 seed_13 = 13 seed_14 = 14 seed_15 = 15
     seed_16 = 16 seed_17 = 17 seed_18 = 18 seed_19 = 19 seed_20 = 20
 }
 
-fn run(seed: u64) {
+seeds! {
+    Workload::Leases(LeaseWorkload::new());
+    leases_01 = 1 leases_02 = 2 leases_03 = 3 leases_04 = 4
+    leases_05 = 5 leases_06 = 6 leases_07 = 7 leases_08 = 8
+}
+
+/// The workloads run separately, because the linearizability check must account for every revision.
+enum Workload {
+    Keys,
+    Leases(LeaseWorkload),
+}
+
+impl Workload {
+    fn start_clients(&mut self, testbed: &mut Testbed<'_>, index: usize, seed: u64) {
+        match self {
+            Workload::Keys => testbed.start_clients(index, seed),
+            Workload::Leases(leases) => leases.start_clients(&testbed.cluster.members[index], seed),
+        }
+    }
+}
+
+fn run(seed: u64, mut workload: Workload) {
     story(Turn::Shared, Duration::from_secs(30), async |bench| {
         let mut plan = Plan::default();
         let schedule = Schedule::generate(seed, plan.election);
@@ -40,7 +63,7 @@ fn run(seed: u64) {
         }
         let mut testbed = Testbed::new(bench, plan).await;
         for index in testbed.all() {
-            testbed.start_clients(index, seed);
+            workload.start_clients(&mut testbed, index, seed);
         }
         for step in schedule.steps {
             testbed.sort_leader_first().await;
@@ -49,13 +72,16 @@ fn run(seed: u64) {
             match step {
                 Step::Inject { faults, duration } => inject(&mut testbed, &faults, duration).await,
                 Step::Replace { member, kill_in_promotion, kill_in_removal } => {
-                    add_voter(&mut testbed, seed, kill_in_promotion).await;
+                    add_voter(&mut testbed, &mut workload, seed, kill_in_promotion).await;
                     remove_voter(&mut testbed, member, kill_in_removal).await;
                 }
             }
             testbed.expect_write_on_every_member().await;
         }
-        testbed.verify().await;
+        match workload {
+            Workload::Keys => testbed.verify().await,
+            Workload::Leases(leases) => leases.verify(testbed).await,
+        }
     });
 }
 
@@ -86,11 +112,16 @@ async fn inject(testbed: &mut Testbed<'_>, faults: &[Fault], duration: Duration)
     }
 }
 
-async fn add_voter(testbed: &mut Testbed<'_>, seed: u64, kill_after: Option<Duration>) {
+async fn add_voter(
+    testbed: &mut Testbed<'_>,
+    workload: &mut Workload,
+    seed: u64,
+    kill_after: Option<Duration>,
+) {
     let (client, index) = (admin_client(testbed), testbed.cluster.members.len());
     let id = add_member(&client, &testbed.cluster.place_joining().peer_url, Role::Learner).await;
     testbed.start(index).await;
-    testbed.start_clients(index, seed);
+    workload.start_clients(testbed, index, seed);
     testbed.cluster.members[index].ready().await;
     tokio::join!(promote_member(&client, id), disrupt_change(testbed, kill_after));
     if kill_after.is_some() {
