@@ -40,7 +40,8 @@ impl Bench {
         let kubeconfig = Path::new(&state).join("kubeconfig");
         if !(keeps() && kubeconfig.exists()) {
             say(started, "starting kubernetes");
-            run(&mut Command::new(root.join("tests/kube/up.sh")))?;
+            let server = std::env::var("KVORUM_KUBE_SERVER").unwrap_or(env!("CARGO_BIN_EXE_kvorum").into());
+            run(Command::new(root.join("tests/kube/up.sh")).env("KVORUM_KUBE_SERVER", server))?;
         }
         let api = Api::connect(&kubeconfig, runtime)?;
         Ok(Bench { root, tools: tools.into(), kubeconfig, api, started })

@@ -2,22 +2,44 @@
 # this machine bound to the bridge. Sourced by up.sh and control-plane.sh, never run.
 # shellcheck shell=bash disable=SC2154  # lib.sh sets the names
 
+# Prints the path of the server that stores the cluster's state. The default is the newest kvorum that was built.
+store_server() {
+  local path newest=""
+  for path in "${CARGO_TARGET_DIR:-$here/../../target}"/{,*/}{debug,release}/kvorum; do
+    if [[ $path -nt $newest ]]; then newest=$path; fi
+  done
+  echo "${KVORUM_KUBE_SERVER:-$newest}"
+}
+
+# Uses the flags of kubeadm's etcd Pod, but listens only on the bridge, so that the host's loopback ports stay free.
+# It adds --unsafe-no-fsync, which leaves the disk bandwidth to the members under test.
 start_store() {
   [[ -z ${KVORUM_KUBE_STORE:-} ]] || return 0
-  # Without fsync: this store is thrown away with the cluster, and the disk
-  # belongs to the members under test.
-  launch etcd "$tools/etcd" --data-dir "$state/etcd" --unsafe-no-fsync --log-level warn \
-    --listen-client-urls "$store" --advertise-client-urls "$store" \
-    --listen-peer-urls "http://$control_address:2380"
+  local pki=$state/pki/etcd peer=https://$control_address:2380 metrics=http://$control_address:2381
+  launch store "$(store_server)" --unsafe-no-fsync \
+    --name=control-plane --data-dir="$state/store" \
+    --listen-client-urls="$store" --advertise-client-urls="$store" --listen-metrics-urls="$metrics" \
+    --listen-peer-urls="$peer" --initial-advertise-peer-urls="$peer" --initial-cluster="control-plane=$peer" \
+    --client-cert-auth=true --trusted-ca-file="$pki/ca.crt" \
+    --cert-file="$pki/server.crt" --key-file="$pki/server.key" \
+    --peer-client-cert-auth=true --peer-trusted-ca-file="$pki/ca.crt" \
+    --peer-cert-file="$pki/peer.crt" --peer-key-file="$pki/peer.key" \
+    --feature-gates=InitialCorruptCheck=true --snapshot-count=10000 --watch-progress-notify-interval=5s
+  wait_for 30 "store ready" curl --noproxy '*' --fail --max-time 5 "$metrics/readyz"
 }
 
 # Webhooks are called at the addresses of their Pods (aggregator routing),
 # since no kube-proxy runs on this machine itself.
 start_apiserver() {
+  local store_tls=()
+  [[ -n ${KVORUM_KUBE_STORE:-} ]] || store_tls=(
+    --etcd-cafile "$state/pki/etcd/ca.crt"
+    --etcd-certfile "$state/pki/apiserver-etcd-client.crt" --etcd-keyfile "$state/pki/apiserver-etcd-client.key"
+  )
   audit_policy >"$state/audit.yaml"
   launch kube-apiserver "$tools/kube-apiserver" \
     --bind-address "$control_address" --advertise-address "$control_address" \
-    --etcd-servers "$store" \
+    --etcd-servers "$store" "${store_tls[@]}" \
     --service-cluster-ip-range "$service_range" \
     --enable-aggregator-routing \
     --allow-privileged \

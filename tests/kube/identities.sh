@@ -7,6 +7,7 @@
 
 make_identities() {
   make_authority
+  make_store_certificates
   make_certificate apiserver "/CN=kube-apiserver" \
     "IP:$control_address,IP:127.0.0.1,IP:198.19.0.1,DNS:localhost,DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
   make_certificate kubelet-client "/CN=kube-apiserver" ""
@@ -36,6 +37,27 @@ make_certificate() {
   openssl x509 -req -days 30 -in "$state/pki/$name.csr" -out "$state/pki/$name.crt" \
     -CA "$state/pki/ca.crt" -CAkey "$state/pki/ca.key" -CAcreateserial \
     -extfile <(echo "${alternatives:+subjectAltName=$alternatives}") 2>/dev/null
+}
+
+# Follows kubeadm: a separate CA, RSA keys in PKCS #1 form, and the same names and key usages.
+make_store_certificates() {
+  local pki=$state/pki/etcd names=DNS:control-plane,DNS:localhost,IP:$control_address,IP:127.0.0.1,IP:::1
+  mkdir -p "$pki"
+  openssl genrsa -traditional -out "$pki/ca.key" 2048
+  openssl req -x509 -days 30 -subj /CN=etcd-ca -key "$pki/ca.key" -out "$pki/ca.crt" \
+    -addext keyUsage=critical,digitalSignature,keyEncipherment,keyCertSign -addext subjectAltName=DNS:etcd-ca
+  make_store_certificate etcd/server control-plane serverAuth,clientAuth "$names"
+  make_store_certificate etcd/peer control-plane serverAuth,clientAuth "$names"
+  make_store_certificate apiserver-etcd-client kube-apiserver-etcd-client clientAuth ""
+}
+
+make_store_certificate() {
+  local file=$state/pki/$1 common_name=$2 usages=$3 names=$4
+  openssl genrsa -traditional -out "$file.key" 2048
+  openssl req -x509 -days 30 -subj "/CN=$common_name" -key "$file.key" -out "$file.crt" \
+    -CA "$state/pki/etcd/ca.crt" -CAkey "$state/pki/etcd/ca.key" \
+    -addext basicConstraints=critical,CA:FALSE -addext keyUsage=critical,digitalSignature,keyEncipherment \
+    -addext "extendedKeyUsage=$usages" ${names:+-addext "subjectAltName=$names"}
 }
 
 make_user() {

@@ -26,7 +26,7 @@ every_range=198.18.0.0/15
 node_numbers=(1 2 3)
 base_image=localhost/busybox:1
 # Where the API server keeps its objects.
-store=${KVORUM_KUBE_STORE:-http://$control_address:2379}
+store=${KVORUM_KUBE_STORE:-https://$control_address:2379}
 
 node_address() { echo "198.18.0.1$1"; }
 pod_range() { echo "198.18.$1.0/24"; }

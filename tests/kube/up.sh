@@ -6,9 +6,9 @@
 #
 # With --check it only says whether this machine can.
 #
-# KVORUM_KUBE_DIR    folder for all state (default /var/lib/kvorum-kube)
-# KVORUM_KUBE_STORE  client URL of an etcd-v3 server to keep the cluster in,
-#                    instead of an etcd of its own
+# KVORUM_KUBE_DIR     directory for all state (default /var/lib/kvorum-kube)
+# KVORUM_KUBE_SERVER  kvorum or etcd binary that stores the cluster's state (default: the newest kvorum built)
+# KVORUM_KUBE_STORE   client URL of a running server to use instead
 source "$(dirname "$0")/lib.sh"
 source "$here/identities.sh"
 source "$here/control.sh"
@@ -57,9 +57,11 @@ check_machine() {
 
 check_programs() {
   local program
-  for program in etcd kubectl coredns; do
+  for program in kubectl coredns; do
     [[ -x $tools/$program ]] || fail "no $program in $tools: run tests/tools/install.sh"
   done
+  [[ -n ${KVORUM_KUBE_STORE:-} || -x $(store_server) ]] ||
+    fail "no server binary at '$(store_server)': run make kube-up, or set KVORUM_KUBE_SERVER"
 }
 
 make_network() {
