@@ -7,14 +7,14 @@ use super::{Session, print};
 
 pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
     no_arguments(&session, "list")?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     print(printer.alarms(&client.alarms().await?)?)
 }
 
 /// Clears all of them, one after the other; an answer to that has no header, as with etcdctl.
 pub(super) async fn disarm(mut session: Session) -> Result<(), Failure> {
     no_arguments(&session, "disarm")?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     let mut cleared = pb::AlarmResponse::default();
     for alarm in client.alarms().await?.alarms {
         cleared.alarms.extend(client.disarm(&alarm).await?.alarms);

@@ -2,14 +2,14 @@
 
 use std::time::Instant;
 
-use kvorum_client::{Client, Code, Consistency, Error};
+use kvorum_client::{Code, Consistency, Error};
 use kvorum_core::types::{MemberId, Revision};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::fail::{Exit, Failure, describe};
-use super::flags::lossy;
 use super::globals::{Globals, log_line};
 use super::print::EndpointHealth;
+use super::text::lossy;
 use super::{Session, print, say, text};
 
 /// Any key will do: reading it takes the same way through the cluster as every linearizable read.
@@ -33,7 +33,7 @@ pub(super) async fn status(mut session: Session) -> Result<(), Failure> {
     let mut found = Vec::new();
     let mut failed = false;
     for endpoint in endpoints(&session, &globals).await? {
-        match one(&globals, &endpoint)?.status().await {
+        match globals.connect_to(&endpoint).await?.status().await {
             Ok(status) => found.push((endpoint, status)),
             Err(error) => {
                 failed = true;
@@ -52,7 +52,7 @@ pub(super) async fn hash_kv(mut session: Session) -> Result<(), Failure> {
     let mut found = Vec::new();
     let mut last = None;
     for endpoint in endpoints(&session, &globals).await? {
-        match one(&globals, &endpoint)?.hash_kv(revision).await {
+        match globals.connect_to(&endpoint).await?.hash_kv(revision).await {
             Ok(hash) => found.push((endpoint, hash)),
             Err(error) => {
                 note_unreached(&endpoint, &error);
@@ -69,7 +69,7 @@ pub(super) async fn defragment(mut session: Session) -> Result<(), Failure> {
     let (globals, _) = session.globals()?;
     let mut failed = false;
     for endpoint in endpoints(&session, &globals).await? {
-        let client = one(&globals, &endpoint)?;
+        let client = globals.connect_to(&endpoint).await?;
         let start = Instant::now();
         let answer = client.defragment().await;
         let took = text::duration(start.elapsed());
@@ -91,13 +91,14 @@ pub(super) async fn move_leader(mut session: Session) -> Result<(), Failure> {
         return Err(Failure::bad_args("move-leader command needs 1 argument"));
     };
     let target = MemberId(text::parse_uint(&lossy(target), 16).map_err(Failure::bad_args)?);
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     for member in client.each() {
         let status = member.status().await?;
         let me = status.header.map_or(0, |header| header.member_id);
         if status.leader == me {
             let answer = member.move_leader(target).await?;
-            return print(printer.move_leader(MemberId(me), target, &answer)?);
+            let line = format!("Leadership transferred from {} to {target}\n", MemberId(me));
+            return print(printer.message(&answer, line)?);
         }
     }
     let asked: Vec<_> = client.endpoints().collect();
@@ -109,15 +110,12 @@ async fn endpoints(session: &Session, globals: &Globals) -> Result<Vec<String>, 
     if !session.flags.bool("cluster") {
         return Ok(globals.endpoints.clone());
     }
-    let list = globals.client()?.members(Consistency::Linearizable).await.map_err(|error| {
+    let client = globals.connect().await.map_err(|failure| failure.with_exit(Exit::Failed))?;
+    let list = client.members(Consistency::Linearizable).await.map_err(|error| {
         let why = describe(&error);
         Failure::new(Exit::Failed, format!("failed to fetch endpoints from etcd cluster member list: {why}"))
     })?;
     Ok(list.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
-}
-
-fn one(globals: &Globals, endpoint: &str) -> Result<Client, Failure> {
-    globals.client_of(&[endpoint.to_owned()])
 }
 
 /// An endpoint is healthy when a linearizable read takes effect there and no alarm is raised.
@@ -128,10 +126,10 @@ async fn probe(globals: &Globals, endpoint: &str) -> EndpointHealth {
         took: String::new(),
         error: String::new(),
     };
-    let client = match one(globals, endpoint) {
+    let client = match globals.connect_to(endpoint).await {
         Ok(client) => client,
         Err(failure) => {
-            found.error = failure.text.trim_start_matches("Error: ").trim_end().to_owned();
+            found.error = failure.message().to_owned();
             return found;
         }
     };

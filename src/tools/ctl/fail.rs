@@ -2,21 +2,39 @@
 
 use kvorum_client::{Code, Error};
 
+use crate::globals::log_line;
+
 /// Exit codes that scripts test for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
     /// The call or the command failed.
-    Failed = 1,
+    Failed,
     /// The client could not be made.
-    BadConnection = 2,
+    BadConnection,
     /// Text read from standard input cannot be understood.
-    InvalidInput = 3,
+    InvalidInput,
     /// A flag has a value that is not supported.
-    BadFeature = 4,
-    /// A watch was ended by the server.
-    Interrupted = 5,
+    BadFeature,
+    /// A watch or a snapshot transfer ended early.
+    Interrupted,
     /// Arguments are wrong or missing.
-    BadArgs = 128,
+    BadArgs,
+    /// The command run by `lock` exited with this code.
+    Child(u8),
+}
+
+impl Exit {
+    pub(super) fn code(self) -> u8 {
+        match self {
+            Exit::Failed => 1,
+            Exit::BadConnection => 2,
+            Exit::InvalidInput => 3,
+            Exit::BadFeature => 4,
+            Exit::Interrupted => 5,
+            Exit::BadArgs => 128,
+            Exit::Child(code) => code,
+        }
+    }
 }
 
 /// The end of a command that did not succeed.
@@ -37,6 +55,23 @@ impl Failure {
         Failure::new(Exit::BadArgs, text)
     }
 
+    pub(super) fn failed(text: impl std::fmt::Display) -> Failure {
+        Failure::new(Exit::Failed, text)
+    }
+
+    pub(super) fn bad_connection(error: Error) -> Failure {
+        Failure::from(error).with_exit(Exit::BadConnection)
+    }
+
+    pub(super) fn with_exit(self, exit: Exit) -> Failure {
+        Failure { exit, ..self }
+    }
+
+    /// Returns the last line without its `Error: ` prefix.
+    pub(super) fn message(&self) -> &str {
+        self.text.lines().last().unwrap_or_default().trim_start_matches("Error: ")
+    }
+
     pub(super) fn silent(exit: Exit) -> Failure {
         Failure { exit, text: String::new() }
     }
@@ -49,7 +84,12 @@ impl From<Error> for Failure {
             Error::NoEndpoint => Exit::BadConnection,
             _ => Exit::Failed,
         };
-        Failure::new(exit, describe(&error))
+        let mut failure = Failure::new(exit, describe(&error));
+        // "context deadline exceeded" hides the cause, such as an untrusted certificate.
+        if let Error::Deadline { last: Some(cause), .. } = &error {
+            failure.text.insert_str(0, &log_line("warn", "call failed", &[("error", &cause.to_string())]));
+        }
+        failure
     }
 }
 
@@ -73,6 +113,12 @@ pub(super) fn describe(error: &Error) -> String {
         Error::Answered { code, text, .. } => status(*code, text),
         Error::BadEndpoint { .. } | Error::Unreachable { .. } | Error::Http { .. } => error.to_string(),
     }
+}
+
+/// Formats an OS error as Go does, such as `no such file or directory`.
+pub(super) fn describe_io(error: &std::io::Error) -> String {
+    let text = error.to_string();
+    text.split_once(" (os error").map(|(reason, _)| reason.to_lowercase()).unwrap_or(text)
 }
 
 fn status(code: Code, text: &str) -> String {

@@ -9,20 +9,21 @@ use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
 use pb::range_request::{SortOrder, SortTarget};
 
+use super::cli::Flags;
 use super::fail::{Exit, Failure};
-use super::flags::{Parsed, lossy};
 use super::print::Format;
+use super::text::lossy;
 use super::{Session, print, say, text};
 
 /// Range end of "all keys from here on"; as a key, the first possible one.
-const ZERO: &[u8] = &[0];
+pub(super) const ZERO: &[u8] = &[0];
 
 /// How long a range deletion waits for second thoughts.
 const SECOND_THOUGHTS: Duration = Duration::from_secs(2);
 
 pub(super) async fn get(mut session: Session) -> Result<(), Failure> {
     let request = range_request(&session.flags)?;
-    let (client, mut printer) = session.open()?;
+    let (client, mut printer) = session.connect().await?;
     let answer = if session.flags.bool("stream") {
         client.range_stream(&request).await?
     } else {
@@ -42,14 +43,14 @@ pub(super) async fn get(mut session: Session) -> Result<(), Failure> {
 
 pub(super) async fn put(mut session: Session) -> Result<(), Failure> {
     let request = put_request(&session.flags, &mut std::io::stdin())?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     print(printer.put(&client.put(&request).await?)?)
 }
 
 pub(super) async fn delete(mut session: Session) -> Result<(), Failure> {
     let deletion = delete_request(&session.flags)?;
     deletion.wait_for_second_thoughts();
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     print(printer.delete(&client.delete_range(&deletion.request).await?)?)
 }
 
@@ -60,12 +61,12 @@ pub(super) async fn compact(mut session: Session) -> Result<(), Failure> {
     let revision =
         text::parse_int(&lossy(revision), 10).map_err(|error| Failure::new(Exit::Failed, error))?;
     let request = pb::CompactionRequest { revision, physical: session.flags.bool("physical") };
-    let (client, _) = session.open()?;
+    let (client, _) = session.connect().await?;
     client.compact(&request).await?;
     print(format!("compacted revision {revision}\n"))
 }
 
-pub(super) fn range_request(flags: &Parsed) -> Result<pb::RangeRequest, Failure> {
+pub(super) fn range_request(flags: &Flags) -> Result<pb::RangeRequest, Failure> {
     if flags.args.is_empty() {
         return Err(Failure::bad_args(
             "get command needs one argument as key and an optional argument as range_end",
@@ -99,7 +100,7 @@ pub(super) fn range_request(flags: &Parsed) -> Result<pb::RangeRequest, Failure>
     })
 }
 
-pub(super) fn put_request(flags: &Parsed, stdin: &mut dyn Read) -> Result<pb::PutRequest, Failure> {
+pub(super) fn put_request(flags: &Flags, stdin: &mut dyn Read) -> Result<pb::PutRequest, Failure> {
     const NEEDS: &str = "put command needs 1 argument and input from stdin or 2 arguments";
     let ignore_value = flags.bool("ignore-value");
     let key = flags.args.first().ok_or_else(|| Failure::bad_args(NEEDS))?;
@@ -147,7 +148,7 @@ impl Deletion {
     }
 }
 
-pub(super) fn delete_request(flags: &Parsed) -> Result<Deletion, Failure> {
+pub(super) fn delete_request(flags: &Flags) -> Result<Deletion, Failure> {
     if flags.args.is_empty() || flags.args.len() > 2 {
         return Err(Failure::bad_args(
             "del command needs one argument as key and an optional argument as range_end",
@@ -196,7 +197,17 @@ pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     }
 }
 
-fn key_range(flags: &Parsed) -> Result<(Bytes, Bytes), Failure> {
+/// Returns the key and range end that select a prefix. The empty prefix selects all keys.
+pub(super) fn prefix_range(prefix: &[u8]) -> (Bytes, Bytes) {
+    (Bytes::copy_from_slice(if prefix.is_empty() { ZERO } else { prefix }), prefix_end(prefix).into())
+}
+
+pub(super) fn prefix_request(prefix: &[u8], limit: i64) -> pb::RangeRequest {
+    let (key, range_end) = prefix_range(prefix);
+    pb::RangeRequest { key, range_end, limit, ..Default::default() }
+}
+
+fn key_range(flags: &Flags) -> Result<(Bytes, Bytes), Failure> {
     let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
     let key = flags.args.first().cloned().unwrap_or_default();
     let end = match flags.args.get(1) {
@@ -214,7 +225,7 @@ fn key_range(flags: &Parsed) -> Result<(Bytes, Bytes), Failure> {
     Ok((key.into(), end.into()))
 }
 
-fn sorting(flags: &Parsed) -> Result<(SortTarget, SortOrder), Failure> {
+fn sorting(flags: &Flags) -> Result<(SortTarget, SortOrder), Failure> {
     let bad = |what: &str, word: &str| Failure::new(Exit::BadFeature, format!("bad sort {what} {word}"));
     let (order, target) = (flags.text("order"), flags.text("sort-by"));
     let order = match order.to_uppercase().as_str() {
@@ -236,7 +247,7 @@ fn sorting(flags: &Parsed) -> Result<(SortTarget, SortOrder), Failure> {
     Ok((target, order))
 }
 
-fn upper_bound(flags: &Parsed, max: &str, min: &str, what: &str) -> Result<i64, Failure> {
+fn upper_bound(flags: &Flags, max: &str, min: &str, what: &str) -> Result<i64, Failure> {
     let (max, min) = (flags.int(max), flags.int(min));
     if max > 0 && min > max {
         return Err(Failure::new(Exit::BadFeature, format!("getMin{what}(={min}) > getMax{what}(={max})")));

@@ -5,8 +5,8 @@ use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
 
 use super::fail::{Exit, Failure};
-use super::flags::lossy;
 use super::print::{Format, MemberAnswer};
+use super::text::lossy;
 use super::{Session, kv, print, text};
 
 pub(super) async fn add(mut session: Session) -> Result<(), Failure> {
@@ -17,7 +17,7 @@ pub(super) async fn add(mut session: Session) -> Result<(), Failure> {
     };
     let urls = peer_urls(&session)?;
     let role = if session.flags.bool("learner") { Role::Learner } else { Role::Voter };
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     check_urls(&urls)?;
     let answer = client.add_member(&urls, role, None).await?;
     let mut out = printer.members(&MemberAnswer::Added(&answer))?;
@@ -29,14 +29,14 @@ pub(super) async fn add(mut session: Session) -> Result<(), Failure> {
 
 pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
     let id = member_id(session.args())?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     print(printer.members(&MemberAnswer::Removed(id, &client.remove_member(id, None).await?))?)
 }
 
 pub(super) async fn update(mut session: Session) -> Result<(), Failure> {
     let id = member_id(session.args())?;
     let urls = peer_urls(&session)?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     check_urls(&urls)?;
     print(printer.members(&MemberAnswer::Updated(id, &client.update_member(id, &urls, None).await?))?)
 }
@@ -46,13 +46,13 @@ pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
         true => Consistency::Serializable,
         false => Consistency::Linearizable,
     };
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     print(printer.members(&MemberAnswer::Listed(&client.members(consistency).await?))?)
 }
 
 pub(super) async fn promote(mut session: Session) -> Result<(), Failure> {
     let id = member_id(session.args())?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     print(printer.members(&MemberAnswer::Promoted(id, &client.promote_member(id, None).await?))?)
 }
 

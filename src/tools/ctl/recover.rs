@@ -11,8 +11,8 @@ use kvorum_core::recovery::{Known, Plan, Position, Survivor, Token, Verdict, pla
 use serde_json::json;
 
 use super::fail::{Exit, Failure};
-use super::flags::lossy;
 use super::print::{Format, table};
+use super::text::lossy;
 use super::{Session, print};
 
 const COLUMNS: [&str; 8] =
@@ -114,7 +114,7 @@ pub(super) fn apply(mut session: Session) -> Result<(), Failure> {
 }
 
 fn format(session: &mut Session) -> Result<Format, Failure> {
-    let (_, printer) = session.globals()?;
+    let printer = session.printer()?;
     match printer.format {
         Format::Simple | Format::Table => Ok(Format::Table),
         Format::Json => Ok(Format::Json),

@@ -4,6 +4,13 @@
 
 use std::fmt::Write;
 
+use kvorum_core::flags::GoDuration;
+use kvorum_core::number;
+
+pub(super) fn lossy(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
 /// A byte string in double quotes, as Go's `%q`: valid printable UTF-8 as it is, the rest escaped.
 pub(super) fn quote(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);
@@ -111,126 +118,30 @@ fn digits(body: &mut &[u8], count: usize, radix: u32) -> Option<u32> {
     })
 }
 
-/// A signed number; base 0 reads `0x`, `0o`, `0b`, `0` prefixes and `_` between digits.
+/// Parses a signed number. Base 0 accepts Go's prefixes and underscores.
 pub(super) fn parse_int(text: &str, base: u32) -> Result<i64, String> {
-    let (negative, magnitude) = match text.as_bytes().first() {
-        Some(b'-') => (true, &text[1..]),
-        Some(b'+') => (false, &text[1..]),
-        _ => (false, text),
-    };
-    let fail = |why: &str| format!("strconv.ParseInt: parsing {}: {why}", quote(text.as_bytes()));
-    let value = parse_magnitude(magnitude, base).map_err(fail)?;
-    let signed = if negative { -i128::from(value) } else { i128::from(value) };
-    i64::try_from(signed).map_err(|_| fail(OUT_OF_RANGE))
+    number::parse_int(text, base).map_err(|error| strconv_error("ParseInt", text, error.as_strconv_error()))
 }
 
-/// An unsigned number without a sign.
 pub(super) fn parse_uint(text: &str, base: u32) -> Result<u64, String> {
-    parse_magnitude(text, base)
-        .map_err(|why| format!("strconv.ParseUint: parsing {}: {why}", quote(text.as_bytes())))
+    number::parse_uint(text, base).map_err(|error| strconv_error("ParseUint", text, error.as_strconv_error()))
 }
 
-const OUT_OF_RANGE: &str = "value out of range";
-const INVALID_SYNTAX: &str = "invalid syntax";
-
-fn parse_magnitude(text: &str, base: u32) -> Result<u64, &'static str> {
-    let lower = text.to_ascii_lowercase();
-    let (radix, digits) = match base {
-        0 if lower.starts_with("0x") => (16, &lower[2..]),
-        0 if lower.starts_with("0o") => (8, &lower[2..]),
-        0 if lower.starts_with("0b") => (2, &lower[2..]),
-        0 if lower.len() > 1 && lower.starts_with('0') => (8, &lower[1..]),
-        0 => (10, &lower[..]),
-        base => (base, &lower[..]),
-    };
-    let digits = match base {
-        0 if digits.starts_with('_') || digits.ends_with('_') || digits.contains("__") => {
-            return Err(INVALID_SYNTAX);
-        }
-        0 => digits.replace('_', ""),
-        _ => digits.to_owned(),
-    };
-    if digits.is_empty() || !digits.chars().all(|char| char.is_digit(radix)) {
-        return Err(INVALID_SYNTAX);
-    }
-    u64::from_str_radix(&digits, radix).map_err(|_| OUT_OF_RANGE)
-}
-
-/// `1`, `t`, `true`, `0`, `f`, `false` and their capitals.
 pub(super) fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!("strconv.ParseBool: parsing {}: {INVALID_SYNTAX}", quote(text.as_bytes()))),
-    }
+    number::bool(text).ok_or_else(|| strconv_error("ParseBool", text, "invalid syntax"))
 }
 
-/// A duration such as `300ms`, `1.5h` or `2h45m`, in nanoseconds.
-pub(super) fn parse_duration(text: &str) -> Result<i64, String> {
-    let quoted = quote(text.as_bytes());
-    let invalid = || format!("time: invalid duration {quoted}");
-    let (negative, mut rest) = match text.as_bytes().first() {
-        Some(b'-') => (true, &text[1..]),
-        Some(b'+') => (false, &text[1..]),
-        _ => (false, text),
-    };
-    if rest == "0" {
-        return Ok(0);
-    }
-    if rest.is_empty() {
-        return Err(invalid());
-    }
-    let mut total = 0_f64;
-    while !rest.is_empty() {
-        let end = rest.find(|char: char| !char.is_ascii_digit() && char != '.').unwrap_or(rest.len());
-        let number: f64 = rest[..end].parse().map_err(|_| invalid())?;
-        rest = &rest[end..];
-        let end = rest.find(|char: char| char.is_ascii_digit() || char == '.').unwrap_or(rest.len());
-        let unit = match &rest[..end] {
-            "" => return Err(format!("time: missing unit in duration {quoted}")),
-            "ns" => 1.0,
-            "us" | "µs" | "μs" => 1e3,
-            "ms" => 1e6,
-            "s" => 1e9,
-            "m" => 60e9,
-            "h" => 3600e9,
-            unit => {
-                return Err(format!("time: unknown unit {} in duration {quoted}", quote(unit.as_bytes())));
-            }
-        };
-        rest = &rest[end..];
-        total += number * unit;
-    }
-    if total > i64::MAX as f64 {
-        return Err(invalid());
-    }
-    Ok(if negative { -total } else { total } as i64)
+fn strconv_error(function: &str, text: &str, reason: &str) -> String {
+    format!("strconv.{function}: parsing {}: {reason}", quote(text.as_bytes()))
 }
 
-/// A duration as Go prints it: `301.4ms`, `1m30s`, `0s`.
 pub(super) fn duration(duration: std::time::Duration) -> String {
-    let nanos = duration.as_nanos();
-    match nanos {
-        0 => "0s".to_owned(),
-        1..1_000 => format!("{nanos}ns"),
-        1_000..1_000_000 => format!("{}µs", fraction(nanos, 1_000)),
-        1_000_000..1_000_000_000 => format!("{}ms", fraction(nanos, 1_000_000)),
-        _ => {
-            let (minutes, rest) = (nanos / 60_000_000_000, nanos % 60_000_000_000);
-            let seconds = format!("{}s", fraction(rest, 1_000_000_000));
-            match (minutes / 60, minutes % 60) {
-                (0, 0) => seconds,
-                (0, minutes) => format!("{minutes}m{seconds}"),
-                (hours, minutes) => format!("{hours}h{minutes}m{seconds}"),
-            }
-        }
-    }
+    GoDuration::from(duration).to_string()
 }
 
-fn fraction(value: u128, unit: u128) -> String {
-    let width = unit.ilog10() as usize;
-    let text = format!("{}.{:0width$}", value / unit, value % unit);
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+/// Formats a lease ID like Go's `%016x`, which keeps the sign.
+pub(super) fn lease_id(id: i64) -> String {
+    if id < 0 { format!("-{:015x}", id.unsigned_abs()) } else { format!("{id:016x}") }
 }
 
 /// Bytes with decimal units and at most two digits: `20 kB`, `2.1 GB`.
@@ -302,29 +213,6 @@ mod tests {
             let want = want.map_err(|why| format!("strconv.ParseInt: parsing \"{text}\": {why}"));
             assert_eq!(parse_int(text, base), want);
         }
-    }
-
-    #[test]
-    fn durations_are_read_and_written_as_in_go() {
-        for (text, want) in
-            [("300ms", 300_000_000), ("1.5s", 1_500_000_000), ("1h2m3s", 3_723_000_000_000), ("0", 0)]
-        {
-            assert_eq!(parse_duration(text), Ok(want), "{text}");
-        }
-        for (text, part) in [("1", "missing unit"), ("x", "invalid duration"), ("5y", "unknown unit \"y\"")] {
-            assert!(parse_duration(text).unwrap_err().contains(part), "{text}");
-        }
-        let millis = std::time::Duration::from_millis;
-        for (value, want) in [
-            (millis(0), "0s"),
-            (millis(1), "1ms"),
-            (millis(1500), "1.5s"),
-            (millis(90_000), "1m30s"),
-            (millis(3_600_000), "1h0m0s"),
-        ] {
-            assert_eq!(duration(value), want);
-        }
-        assert_eq!(duration(std::time::Duration::from_nanos(301_443_846)), "301.443846ms");
     }
 
     #[test]

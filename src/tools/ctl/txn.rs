@@ -7,16 +7,16 @@ use kvorum_proto::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 
-use super::command::{DELETE_FLAGS, GET_FLAGS, PUT_FLAGS};
+use super::cli::{self, Flags};
 use super::fail::{Exit, Failure};
-use super::flags::{Flag, Parsed, lossy};
+use super::text::lossy;
 use super::{Session, kv, print, text};
 
 pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
     if !session.args().is_empty() {
         return Err(Failure::bad_args("txn command does not accept argument"));
     }
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     let prompt =
         |text: &str| if session.flags.bool("interactive") { print(format!("{text}\n")) } else { Ok(()) };
     let mut input = std::io::stdin().lock();
@@ -139,20 +139,14 @@ fn parse_request(line: &[u8]) -> Result<pb::RequestOp, Failure> {
     if rest.is_empty() {
         return Err(invalid(format!("invalid txn compare request: {shown}")));
     }
-    let flags = |known: &'static [Flag]| {
-        let parsed = Parsed::new(known).parse(rest);
-        parsed.map_err(|_| invalid(format!("invalid txn request: {shown}"))).and_then(|parsed| {
-            match parsed.help {
-                false => Ok(parsed),
-                true => Err(invalid(format!("invalid txn request: {shown}"))),
-            }
-        })
+    let flags = |known| {
+        Flags::parse_request(known, rest).map_err(|_| invalid(format!("invalid txn request: {shown}")))
     };
     let request = match verb.as_slice() {
-        b"put" => Request::RequestPut(kv::put_request(&flags(PUT_FLAGS)?, &mut std::io::empty())?),
-        b"get" => Request::RequestRange(kv::range_request(&flags(GET_FLAGS)?)?),
+        b"put" => Request::RequestPut(kv::put_request(&flags(cli::put_flags())?, &mut std::io::empty())?),
+        b"get" => Request::RequestRange(kv::range_request(&flags(cli::get_flags())?)?),
         b"del" => {
-            let deletion = kv::delete_request(&flags(DELETE_FLAGS)?)?;
+            let deletion = kv::delete_request(&flags(cli::delete_flags())?)?;
             deletion.wait_for_second_thoughts();
             Request::RequestDeleteRange(deletion.request)
         }

@@ -2,8 +2,6 @@
 
 use std::collections::VecDeque;
 use std::io::BufRead;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,11 +10,11 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::event::EventType;
 use tokio::sync::mpsc;
 
-use super::command::WATCH_FLAGS;
+use super::cli::{self, Flags};
 use super::fail::{Exit, Failure, describe};
-use super::flags::{Parsed, lossy};
 use super::print::Printer;
-use super::{Session, kv, print, say, text, txn};
+use super::text::lossy;
+use super::{Session, child, kv, print, say, text, txn};
 
 /// Variables that stand for the arguments.
 pub(super) const KEY: &str = "ETCDCTL_WATCH_KEY";
@@ -36,11 +34,11 @@ pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
         return Err(Failure::bad_args(format!("{KEY} is empty but got {RANGE_END}={end}")));
     }
     if session.flags.bool("interactive") {
-        let (client, printer) = session.open()?;
+        let (client, printer) = session.connect().await?;
         return converse(Watches::new(client, printer), environment).await;
     }
     let wanted = wanted(&session.flags, &environment).map_err(Failure::bad_args)?;
-    let (client, printer) = session.open()?;
+    let (client, printer) = session.connect().await?;
     let watcher = watcher(wanted, &session.flags).map_err(Failure::bad_args)?;
     let mut watches = Watches::new(client, printer);
     watches.add(watcher);
@@ -85,7 +83,7 @@ fn request(watches: &mut Watches, line: &[u8], environment: &(String, String)) -
             say(&format!("Invalid command {shown} (command type or key is not provided)\n"));
         }
         b"watch" => {
-            let flags = Parsed::new(WATCH_FLAGS).parse(rest).map_err(Failure::bad_args)?;
+            let flags = Flags::parse_request(cli::watch_flags(), rest).map_err(Failure::bad_args)?;
             let wanted = wanted(&flags, environment).map_err(Failure::bad_args)?;
             match watcher(wanted, &flags) {
                 Ok(watcher) => watches.add(watcher),
@@ -126,7 +124,7 @@ struct Wanted {
 }
 
 /// Tells keys from the command behind `--`; variables stand for keys.
-fn wanted(flags: &Parsed, (key, range_end): &(String, String)) -> Result<Wanted, &'static str> {
+fn wanted(flags: &Flags, (key, range_end): &(String, String)) -> Result<Wanted, &'static str> {
     let split = flags.before_dash.unwrap_or(flags.args.len());
     let (keys, command) = flags.args.split_at(split);
     if flags.before_dash.is_some() && command.is_empty() {
@@ -150,7 +148,7 @@ fn wanted(flags: &Parsed, (key, range_end): &(String, String)) -> Result<Wanted,
     Ok(Wanted { keys, command: command.to_vec() })
 }
 
-fn watcher(Wanted { keys, command }: Wanted, flags: &Parsed) -> Result<Watcher, &'static str> {
+fn watcher(Wanted { keys, command }: Wanted, flags: &Flags) -> Result<Watcher, &'static str> {
     let prefix = flags.bool("prefix");
     let (key, range_end) = match keys.as_slice() {
         [] => return Err(BAD_NUMBER),
@@ -370,44 +368,17 @@ async fn run_command(command: &[Vec<u8>], response: &pb::WatchResponse) -> Resul
     for event in &response.events {
         let kv = event.kv.clone().unwrap_or_default();
         let kind = if event.r#type() == EventType::Put { "\"PUT\"" } else { "\"DELETE\"" };
-        let ended = tokio::process::Command::new(std::ffi::OsStr::from_bytes(program))
-            .args(arguments.iter().map(|argument| std::ffi::OsStr::from_bytes(argument)))
-            .env("ETCD_WATCH_REVISION", revision.to_string())
-            .env("ETCD_WATCH_EVENT_TYPE", kind)
-            .env("ETCD_WATCH_KEY", text::quote(&kv.key))
-            .env("ETCD_WATCH_VALUE", text::quote(&kv.value))
-            .stdin(std::process::Stdio::null())
-            .status()
-            .await;
-        let why = match ended {
-            Ok(status) if status.success() => continue,
-            Ok(status) => describe_end(status),
-            Err(error) => describe_start(program, &error),
-        };
-        let words: Vec<_> = command.iter().map(|word| text::quote(word)).collect();
-        say(&format!("command [{}] error ({why})\n", words.join(" ")));
-        return Err(Failure::silent(Exit::Failed));
+        let variables = [
+            ("ETCD_WATCH_REVISION", revision.to_string().into()),
+            ("ETCD_WATCH_EVENT_TYPE", kind.into()),
+            ("ETCD_WATCH_KEY", text::quote(&kv.key).into()),
+            ("ETCD_WATCH_VALUE", text::quote(&kv.value).into()),
+        ];
+        if let Err(error) = child::run(program, arguments, &variables).await {
+            let words: Vec<_> = command.iter().map(|word| text::quote(word)).collect();
+            say(&format!("command [{}] error ({})\n", words.join(" "), error.reason));
+            return Err(Failure::silent(Exit::Failed));
+        }
     }
     Ok(())
-}
-
-fn describe_end(status: std::process::ExitStatus) -> String {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("exit status {code}"),
-        (None, Some(9)) => "signal: killed".to_owned(),
-        (None, Some(15)) => "signal: terminated".to_owned(),
-        (None, signal) => format!("signal: signal {}", signal.unwrap_or_default()),
-    }
-}
-
-fn describe_start(program: &[u8], error: &std::io::Error) -> String {
-    let name = lossy(program);
-    match error.kind() {
-        std::io::ErrorKind::NotFound if !name.contains('/') => {
-            format!("exec: {}: executable file not found in $PATH", text::quote(program))
-        }
-        std::io::ErrorKind::NotFound => format!("fork/exec {name}: no such file or directory"),
-        std::io::ErrorKind::PermissionDenied => format!("fork/exec {name}: permission denied"),
-        _ => format!("fork/exec {name}: {error}"),
-    }
 }

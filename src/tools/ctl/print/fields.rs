@@ -8,20 +8,26 @@ use kvorum_proto::mvccpb::KeyValue;
 use pb::response_op::Response;
 
 use super::{EndpointHealth, event_name};
-use crate::text::quote;
+use crate::text::{lease_id, quote};
 
 /// Lines of fields.
-struct Fields {
+pub(super) struct Fields {
     out: String,
     hex: bool,
 }
 
 impl Fields {
-    fn new(hex: bool) -> Fields {
+    pub(super) fn new(hex: bool) -> Fields {
         Fields { out: String::new(), hex }
     }
 
-    fn field(&mut self, name: &str, value: impl Display) {
+    pub(super) fn with_header(hex: bool, header: &Option<pb::ResponseHeader>) -> Fields {
+        let mut fields = Fields::new(hex);
+        fields.header(header);
+        fields
+    }
+
+    pub(super) fn field(&mut self, name: &str, value: impl Display) {
         let _ = writeln!(self.out, "\"{name}\" : {value}");
     }
 
@@ -50,18 +56,23 @@ impl Fields {
         self.field(&format!("{prefix}ModRevision"), kv.mod_revision);
         self.field(&format!("{prefix}Version"), kv.version);
         self.field(&format!("{prefix}Value"), quote(&kv.value));
-        if self.hex {
-            self.field(&format!("{prefix}Lease"), format!("{:016x}", kv.lease));
-        } else {
-            self.field(&format!("{prefix}Lease"), kv.lease);
-        }
+        self.lease_id(&format!("{prefix}Lease"), kv.lease);
+    }
+
+    pub(super) fn lease_id(&mut self, name: &str, id: i64) {
+        if self.hex { self.field(name, lease_id(id)) } else { self.field(name, id) }
+    }
+
+    pub(super) fn list(&mut self, name: &str, values: &[String]) {
+        let values: String = values.iter().map(|value| format!(" {}", quote(value.as_bytes()))).collect();
+        let _ = writeln!(self.out, "\"{name}\" :{values}");
     }
 
     fn end_of_item(&mut self) {
         self.out.push('\n');
     }
 
-    fn done(self) -> Vec<u8> {
+    pub(super) fn done(self) -> Vec<u8> {
         self.out.into_bytes()
     }
 
@@ -129,8 +140,7 @@ pub(super) fn txn(hex: bool, answer: &pb::TxnResponse) -> Vec<u8> {
 }
 
 pub(super) fn watch(hex: bool, answer: &pb::WatchResponse) -> Vec<u8> {
-    let mut fields = Fields::new(hex);
-    fields.header(&answer.header);
+    let mut fields = Fields::with_header(hex, &answer.header);
     for event in &answer.events {
         fields.field("Type", event_name(event));
         if let Some(kv) = &event.prev_kv {
@@ -142,8 +152,7 @@ pub(super) fn watch(hex: bool, answer: &pb::WatchResponse) -> Vec<u8> {
 }
 
 pub(super) fn member_list(hex: bool, answer: &pb::MemberListResponse) -> Vec<u8> {
-    let mut fields = Fields::new(hex);
-    fields.header(&answer.header);
+    let mut fields = Fields::with_header(hex, &answer.header);
     for member in &answer.members {
         fields.id("ID", member.id);
         fields.text("Name", &member.name);
@@ -160,8 +169,7 @@ pub(super) fn member_list(hex: bool, answer: &pb::MemberListResponse) -> Vec<u8>
 }
 
 pub(super) fn alarms(hex: bool, answer: &pb::AlarmResponse) -> Vec<u8> {
-    let mut fields = Fields::new(hex);
-    fields.header(&answer.header);
+    let mut fields = Fields::with_header(hex, &answer.header);
     for alarm in &answer.alarms {
         fields.id("MemberID", alarm.member_id);
         fields.field("AlarmType", alarm.alarm().as_str_name());

@@ -3,10 +3,13 @@
 //! Pure: bytes come back, and the caller writes them. A format that has no form for an answer says so only
 //! after the call was made, as etcdctl does.
 
+mod auth;
 mod fields;
 mod json;
+mod lease;
 mod protobuf;
 mod simple;
+mod snapshot;
 pub(super) mod table;
 
 use std::str::FromStr;
@@ -42,12 +45,14 @@ impl FromStr for Format {
 }
 
 /// What `endpoint health` found at one endpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct EndpointHealth {
     pub endpoint: String,
+    #[serde(rename = "health")]
     pub healthy: bool,
     /// How long it took, when it was asked.
     pub took: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
 
@@ -83,7 +88,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::get(self, answer)),
             Format::Fields => Ok(fields::get(self.hex, answer)),
-            Format::Json => Ok(json::line(json::range(answer))),
+            Format::Json => Ok(json::message(answer)),
             Format::Protobuf => Ok(protobuf::message(answer)),
             Format::Table => Err(self.unsupported()),
         }
@@ -93,7 +98,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::put(self, answer)),
             Format::Fields => Ok(fields::put(self.hex, answer)),
-            Format::Json => Ok(json::line(json::put(answer))),
+            Format::Json => Ok(json::message(answer)),
             Format::Protobuf => Ok(protobuf::message(answer)),
             Format::Table => Err(self.unsupported()),
         }
@@ -103,7 +108,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::delete(self, answer)),
             Format::Fields => Ok(fields::delete(self.hex, answer)),
-            Format::Json => Ok(json::line(json::delete(answer))),
+            Format::Json => Ok(json::message(answer)),
             Format::Protobuf => Ok(protobuf::message(answer)),
             Format::Table => Err(self.unsupported()),
         }
@@ -113,7 +118,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::txn(self, answer)),
             Format::Fields => Ok(fields::txn(self.hex, answer)),
-            Format::Json => Ok(json::line(json::txn(answer))),
+            Format::Json => Ok(json::txn(answer)),
             Format::Protobuf => Ok(protobuf::message(answer)),
             Format::Table => Err(self.unsupported()),
         }
@@ -123,7 +128,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::watch(self, answer)),
             Format::Fields => Ok(fields::watch(self.hex, answer)),
-            Format::Json => Ok(json::line(json::watch(answer))),
+            Format::Json => Ok(json::watch(answer)),
             Format::Protobuf => Ok(protobuf::watch(answer)),
             Format::Table => Err(self.unsupported()),
         }
@@ -132,7 +137,7 @@ impl Printer {
     pub(crate) fn members(&self, answer: &MemberAnswer<'_>) -> Printed {
         match (self.format, answer) {
             (Format::Simple, _) => Ok(simple::members(answer)),
-            (Format::Json, _) => Ok(json::line(json::members(self.hex, answer))),
+            (Format::Json, _) => Ok(json::members(self.hex, answer)),
             (Format::Protobuf, _) => Ok(protobuf::members(answer)),
             (Format::Fields, MemberAnswer::Listed(list)) => Ok(fields::member_list(self.hex, list)),
             (Format::Table, MemberAnswer::Listed(list)) => {
@@ -147,7 +152,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::endpoint_health(found)),
             Format::Fields => whole(fields::endpoint_health(found)),
-            Format::Json => whole(json::line(json::endpoint_health(found))),
+            Format::Json => whole(json::line(&found)),
             Format::Table => whole(table::draw(&HEALTH_COLUMNS, &health_rows(found))),
             Format::Protobuf => Err(self.unsupported()),
         }
@@ -157,7 +162,7 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::rows(&status_rows(found))),
             Format::Fields => Ok(fields::endpoint_status(self.hex, found)),
-            Format::Json => Ok(json::line(json::endpoint_status(found))),
+            Format::Json => Ok(json::endpoint_status(found)),
             Format::Table => Ok(table::draw(&STATUS_COLUMNS, &status_rows(found))),
             Format::Protobuf => Err(self.unsupported()),
         }
@@ -167,30 +172,35 @@ impl Printer {
         match self.format {
             Format::Simple => Ok(simple::rows(&hash_rows(found))),
             Format::Fields => Ok(fields::endpoint_hash_kv(self.hex, found)),
-            Format::Json => Ok(json::line(json::endpoint_hash_kv(found))),
+            Format::Json => Ok(json::endpoint_hash_kv(found)),
             Format::Table => Ok(table::draw(&HASH_COLUMNS, &hash_rows(found))),
             Format::Protobuf => Err(self.unsupported()),
         }
     }
 
-    pub(crate) fn move_leader(
-        &self,
-        from: MemberId,
-        to: MemberId,
-        answer: &pb::MoveLeaderResponse,
-    ) -> Printed {
+    /// Prints a response that has no fields or table format. `simple` is its simple format.
+    pub(crate) fn message(&self, response: &impl json::Named, simple: impl Into<Vec<u8>>) -> Printed {
         match self.format {
-            Format::Simple => Ok(format!("Leadership transferred from {from} to {to}\n").into_bytes()),
-            Format::Json => Ok(json::line(json::move_leader(answer))),
-            Format::Protobuf => Ok(protobuf::message(answer)),
+            Format::Simple => Ok(simple.into()),
+            Format::Json => Ok(json::message(response)),
+            Format::Protobuf => Ok(protobuf::message(response)),
             Format::Fields | Format::Table => Err(self.unsupported()),
+        }
+    }
+
+    /// Prints a response that contains only a header. `line` is its simple format.
+    pub(crate) fn confirmation(&self, header: Option<pb::ResponseHeader>, line: impl AsRef<[u8]>) -> Printed {
+        match self.format {
+            Format::Fields => Ok(fields::Fields::with_header(self.hex, &header).done()),
+            // All such responses have the same encoding.
+            _ => self.message(&pb::LeaseRevokeResponse { header }, [line.as_ref(), b"\n"].concat()),
         }
     }
 
     pub(crate) fn alarms(&self, answer: &pb::AlarmResponse) -> Printed {
         match self.format {
             Format::Simple => Ok(simple::alarms(answer)),
-            Format::Json => Ok(json::line(json::alarms(answer))),
+            Format::Json => Ok(json::message(answer)),
             Format::Protobuf => Ok(protobuf::message(answer)),
             Format::Fields => Ok(fields::alarms(self.hex, answer)),
             Format::Table => Err(self.unsupported()),

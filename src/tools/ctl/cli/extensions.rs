@@ -1,0 +1,119 @@
+//! The commands that etcdctl does not have.
+
+use super::flags::{int, list, path, switch, text};
+use super::{Command, command, group, online};
+use crate::{bench, discovery, recover};
+
+pub(super) fn all() -> Vec<Command> {
+    vec![recover(), discovery(), bench()]
+}
+
+fn recover() -> Command {
+    let subcommands = [
+        command(
+            "inspect <DIR[=WAL_DIR]>...",
+            "Shows the log position of each data directory",
+            recover::inspect,
+        ),
+        command(
+            "plan <DIR[=WAL_DIR]>...",
+            "Shows the recovery source and what would be discarded",
+            recover::make_plan,
+        )
+        .flags([
+            list("lost", "", "Hexadecimal IDs of members that are permanently lost"),
+            path("source", "", "Data directory to recover from (default: chosen automatically)"),
+        ]),
+        command(
+            "apply --plan=<PLAN> <DIR[=WAL_DIR]>...",
+            "Rebuilds a single-member cluster from the source directory",
+            recover::apply,
+        )
+        .flags([
+            list("lost", "", "Same value as for `recover plan`"),
+            path("source", "", "Same value as for `recover plan`"),
+            text("plan", "", "ID of the plan to apply"),
+            switch("no-copy", "Do not back up the source directory first"),
+        ]),
+    ];
+    group("recover", "Recovers a cluster after quorum loss", subcommands)
+        .details("Disaster recovery works offline, on the surviving data directories.")
+}
+
+fn discovery() -> Command {
+    let serve = online("serve", "Runs an etcd v2 discovery service", discovery::serve)
+        .flags([
+            text("listen", "127.0.0.1:8087", "IP address and port to listen on"),
+            path("data-dir", "kvorum.discovery", "Directory for the registry data"),
+            list("token", "", "Tokens to create at startup, TOKEN=SIZE,..."),
+            text(
+                "advertise-url",
+                "",
+                "Base URL of new tokens, http or https (default: http:// and the request's Host header)",
+            ),
+        ])
+        .details(
+            "$ curl http://HOST:PORT/new?size=3\n\
+             http://HOST:PORT/TOKEN\n\
+             $ kvorum --discovery=http://HOST:PORT/TOKEN ...",
+        );
+    group("discovery", "Runs discovery for cluster bootstrap", [serve])
+}
+
+/// The flag names follow etcd's benchmark tool.
+fn bench() -> Command {
+    let put = command("put", "Benchmarks puts", |session| bench::put(session.discover_endpoints()?));
+    let range = command("range <KEY> [RANGE_END]", "Benchmarks reads of a key or range", |session| {
+        bench::range(session.discover_endpoints()?)
+    });
+    let versus = command("versus-etcd", "Compares three-member Kvorum and etcd clusters", |session| {
+        bench::versus_etcd(&session)
+    });
+    let subcommands = [
+        put.flags([
+            int("total", 10000, "Total number of requests"),
+            int("key-size", 8, "Key size in bytes"),
+            int("val-size", 8, "Value size in bytes"),
+            int("key-space-size", 1, "Number of distinct keys"),
+            switch("sequential-keys", "Use sequential keys instead of random ones"),
+        ]),
+        range.flags([
+            int("total", 10000, "Total number of requests"),
+            text("consistency", "l", "Linearizable (l) or serializable (s)"),
+            int("limit", 0, "Maximum number of results per request"),
+            switch("keys-only", "Keys without values"),
+            switch("count-only", "Return only the key count"),
+        ]),
+        versus.flags([
+            path("etcd", "etcd", "The etcd binary"),
+            path("kvorum", "kvorum", "The kvorum binary"),
+            path(
+                "out",
+                "",
+                "Markdown file to write; only its 'generated: server' section if it has one \
+                 (default: standard output)",
+            ),
+            int("rounds", 6, "Number of measurement rounds"),
+            int("seconds", 300, "Measuring time of a full run, without setup; a partial run takes its share"),
+            text(
+                "rows",
+                "",
+                "Comma-separated rows to run: put, get, serializable, secure, keepalive, list, update, watch, \
+                 or one such as put-100 (default: all)",
+            ),
+            switch("kvorum-only", "Measure Kvorum without etcd"),
+        ]),
+    ];
+    group("bench", "Benchmarks a cluster", subcommands).flags([
+        int("conns", 1, "Connections"),
+        int("clients", 1, "Clients, each with one request in flight"),
+        int("rate", 0, "Maximum requests per second (0: no limit)"),
+        switch("target-leader", "Send everything to the leader"),
+        text(
+            "server-pids",
+            "",
+            "PIDs to measure CPU of (default: processes listening on the endpoint ports)",
+        ),
+        switch("json", "Print results as JSON"),
+    ])
+}

@@ -1,0 +1,243 @@
+//! Flag definitions and parsed values, with the value syntax of Go's pflag.
+//!
+//! Booleans accept `--flag=false`, integers accept `0x` prefixes, and durations look like `1m30s`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fmt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::time::Duration;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, value_parser};
+use kvorum_core::flags::GoDuration;
+
+const ARGS: &str = "ARGS";
+const ARGS_AFTER_DASH: &str = "REST";
+
+#[derive(Clone, Debug, PartialEq)]
+enum Value {
+    Bool(bool),
+    Int(i64),
+    Uint(u64),
+    Duration(Duration),
+    Text(String),
+    List(Vec<String>),
+}
+
+impl Value {
+    /// Parses `text` as a value of the same type. A negative duration becomes zero.
+    fn parse_like(&self, text: &str) -> Result<Value, String> {
+        Ok(match self {
+            Value::Bool(_) => Value::Bool(crate::text::parse_bool(text)?),
+            Value::Int(_) => Value::Int(crate::text::parse_int(text, 0)?),
+            Value::Uint(_) => Value::Uint(crate::text::parse_uint(text, 0)?),
+            Value::Duration(_) => {
+                let nanos = text.parse::<GoDuration>()?.nanos;
+                Value::Duration(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()))
+            }
+            Value::Text(_) => Value::Text(text.to_owned()),
+            Value::List(_) => Value::List(split_list(text)),
+        })
+    }
+
+    /// Combines two occurrences of a flag: lists append, and other values are replaced.
+    fn followed_by(self, next: Value) -> Value {
+        match (self, next) {
+            (Value::List(first), Value::List(second)) => Value::List([first, second].concat()),
+            (_, next) => next,
+        }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Value::Bool(value) => value.fmt(f),
+            Value::Int(value) => value.fmt(f),
+            Value::Uint(value) => value.fmt(f),
+            Value::Duration(value) => GoDuration::from(*value).fmt(f),
+            Value::Text(value) => value.fmt(f),
+            Value::List(values) => values.join(",").fmt(f),
+        }
+    }
+}
+
+/// Splits at commas, except inside double quotes.
+fn split_list(text: &str) -> Vec<String> {
+    let (mut items, mut item, mut quoted) = (Vec::new(), String::new(), false);
+    for char in text.chars() {
+        match char {
+            '"' if quoted || item.is_empty() => quoted = !quoted,
+            ',' if !quoted => items.push(std::mem::take(&mut item)),
+            char => item.push(char),
+        }
+    }
+    if !text.is_empty() {
+        items.push(item);
+    }
+    items
+}
+
+fn flag(name: &'static str, value_name: &'static str, default: Value, help: &'static str) -> Arg {
+    let default_text = default.to_string();
+    Arg::new(name)
+        .long(name)
+        .help(help)
+        .value_name(value_name)
+        .action(ArgAction::Append)
+        .allow_hyphen_values(true)
+        .hide_default_value(matches!(default_text.as_str(), "" | "0" | "false"))
+        .default_value(default_text)
+        .value_parser(move |text: &str| default.parse_like(text))
+}
+
+pub(super) fn boolean(name: &'static str, default: bool, help: &'static str) -> Arg {
+    flag(name, "BOOL", Value::Bool(default), help)
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
+}
+
+pub(super) fn is_boolean(flag: &Arg) -> bool {
+    flag.is_require_equals_set()
+}
+
+/// Defines a boolean flag that is off by default.
+pub(super) fn switch(name: &'static str, help: &'static str) -> Arg {
+    boolean(name, false, help)
+}
+
+pub(super) fn int(name: &'static str, default: i64, help: &'static str) -> Arg {
+    flag(name, "INT", Value::Int(default), help)
+}
+
+pub(super) fn uint(name: &'static str, default: u64, help: &'static str) -> Arg {
+    flag(name, "UINT", Value::Uint(default), help)
+}
+
+pub(super) fn duration(name: &'static str, default_seconds: u64, help: &'static str) -> Arg {
+    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds)), help)
+}
+
+pub(super) fn text(name: &'static str, default: &str, help: &'static str) -> Arg {
+    flag(name, "STRING", Value::Text(default.to_owned()), help)
+}
+
+pub(super) fn path(name: &'static str, default: &str, help: &'static str) -> Arg {
+    text(name, default, help).value_name("PATH").value_hint(clap::ValueHint::AnyPath)
+}
+
+pub(super) fn list(name: &'static str, default: &str, help: &'static str) -> Arg {
+    flag(name, "LIST", Value::List(split_list(default)), help)
+}
+
+/// Accepts any number of arguments. Each command counts them itself, to return etcdctl's error and exit code.
+pub(super) fn positionals() -> [Arg; 2] {
+    let any = |id| {
+        Arg::new(id).action(ArgAction::Append).num_args(1..).value_parser(value_parser!(OsString)).hide(true)
+    };
+    [any(ARGS), any(ARGS_AFTER_DASH).last(true)]
+}
+
+/// The flags and arguments of one command. The getters panic if the command has no such flag.
+pub(crate) struct Flags {
+    values: BTreeMap<String, Value>,
+    changed: BTreeSet<String>,
+    /// Positional arguments. Keys and values need not be UTF-8.
+    pub args: Vec<Vec<u8>>,
+    /// The number of arguments before `--`, if it is present.
+    pub before_dash: Option<usize>,
+}
+
+impl Flags {
+    pub(super) fn parse(command: clap::Command, words: &[Vec<u8>]) -> Result<Flags, clap::Error> {
+        let matches = command
+            .no_binary_name(true)
+            .try_get_matches_from(words.iter().cloned().map(OsString::from_vec))?;
+        let (mut values, mut changed) = (BTreeMap::new(), BTreeSet::new());
+        for name in matches.ids().map(clap::Id::as_str) {
+            let Ok(Some(occurrences)) = matches.try_get_many::<Value>(name) else { continue };
+            values.extend(
+                occurrences.cloned().reduce(Value::followed_by).map(|value| (name.to_owned(), value)),
+            );
+            if matches.value_source(name) == Some(ValueSource::CommandLine) {
+                changed.insert(name.to_owned());
+            }
+        }
+        let [before, after] = [ARGS, ARGS_AFTER_DASH].map(|id| {
+            let args = matches.try_get_raw(id).ok().flatten().unwrap_or_default();
+            args.map(|arg| arg.as_bytes().to_vec()).collect::<Vec<_>>()
+        });
+        let has_dash = !after.is_empty() || words.last().is_some_and(|word| word == b"--");
+        let before_dash = has_dash.then_some(before.len());
+        Ok(Flags { values, changed, args: [before, after].concat(), before_dash })
+    }
+
+    /// Parses a request that `txn` or `watch --interactive` read from standard input.
+    pub(crate) fn parse_request(flags: Vec<Arg>, words: &[Vec<u8>]) -> Result<Flags, String> {
+        let command = clap::Command::new("request").disable_help_flag(true).args(flags).args(positionals());
+        Flags::parse(command, words).map_err(|error| {
+            error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+        })
+    }
+
+    /// Sets a flag from its environment variable. An invalid value leaves the flag unchanged.
+    pub(crate) fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+        self.values.insert(name.to_owned(), self.values[name].parse_like(text)?);
+        self.changed.insert(name.to_owned());
+        Ok(())
+    }
+
+    /// Returns whether the flag was set explicitly.
+    pub(crate) fn changed(&self, name: &str) -> bool {
+        self.changed.contains(name)
+    }
+
+    pub(crate) fn bool(&self, name: &str) -> bool {
+        let Some(Value::Bool(value)) = self.values.get(name) else { undefined(name) };
+        *value
+    }
+
+    pub(crate) fn int(&self, name: &str) -> i64 {
+        let Some(Value::Int(value)) = self.values.get(name) else { undefined(name) };
+        *value
+    }
+
+    pub(crate) fn uint(&self, name: &str) -> u64 {
+        let Some(Value::Uint(value)) = self.values.get(name) else { undefined(name) };
+        *value
+    }
+
+    pub(crate) fn duration(&self, name: &str) -> Duration {
+        let Some(Value::Duration(value)) = self.values.get(name) else { undefined(name) };
+        *value
+    }
+
+    pub(crate) fn text(&self, name: &str) -> &str {
+        let Some(Value::Text(value)) = self.values.get(name) else { undefined(name) };
+        value
+    }
+
+    pub(crate) fn non_empty(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
+    }
+
+    pub(crate) fn list(&self, name: &str) -> &[String] {
+        let Some(Value::List(values)) = self.values.get(name) else { undefined(name) };
+        values
+    }
+
+    /// Formats the value for `--debug`.
+    pub(crate) fn display(&self, name: &str) -> String {
+        match &self.values[name] {
+            list @ Value::List(_) => format!("[{list}]"),
+            value => value.to_string(),
+        }
+    }
+}
+
+#[track_caller]
+fn undefined(name: &str) -> ! {
+    panic!("the command does not define --{name} with this type")
+}

@@ -1,0 +1,107 @@
+use super::*;
+
+fn parse_line(line: &str) -> Result<Invocation, Failure> {
+    let words: Vec<_> = line.split_whitespace().map(Vec::from).collect();
+    parse("kvorumctl", &words, Vec::new())
+}
+
+pub(crate) fn session(line: &str) -> Session {
+    match parse_line(line).unwrap() {
+        Invocation::Run(_, session) => session,
+        Invocation::Help(_) => panic!("{line:?} prints help"),
+    }
+}
+
+#[test]
+fn commands_are_found_after_flags_and_by_prefix() {
+    for (line, command, args) in [
+        ("--endpoints get -w json put a b", "put", "a b"),
+        ("--hex get a", "get", "a"),
+        ("--limit 1 --prefix=true get put", "get", "put"),
+        ("me list", "list", ""),
+        ("endpoint --cluster stat", "status", ""),
+        ("endpoint ha", "hashkv", ""),
+        ("h get", "help", "get"),
+        ("put - -- -- -v", "put", "- -- -v"),
+    ] {
+        let session = session(line);
+        assert_eq!((session.command, lossy(&session.args().join(&b' ')).as_str()), (command, args), "{line}");
+    }
+}
+
+#[test]
+fn flags_use_pflag_syntax() {
+    let flags = session("watch a --prefix b --rev=0x10 -iwjson --prev-kv --prev-kv=0 -- --c").flags;
+    assert_eq!(flags.args, ["a", "b", "--c"].map(Vec::from));
+    assert_eq!(flags.before_dash, Some(2));
+    assert!(flags.bool("prefix") && flags.bool("interactive") && !flags.bool("prev-kv"));
+    assert_eq!((flags.int("rev"), flags.text("write-out")), (16, "json"));
+    assert_eq!(flags.list("endpoints"), ["127.0.0.1:2379"]);
+    assert!(flags.changed("rev") && !flags.changed("endpoints"));
+
+    let flags = session("-w json get --limit -1 --password --hex -w=table --dial-timeout -1s").flags;
+    assert_eq!((flags.int("limit"), flags.text("password"), flags.text("write-out")), (-1, "--hex", "table"));
+    assert!(flags.duration("dial-timeout").is_zero());
+}
+
+#[test]
+fn lists_append_across_the_command_name() {
+    let flags = session("--endpoints a,b get --endpoints \"c,d\"").flags;
+    assert_eq!(flags.list("endpoints"), ["a", "b", "c,d"]);
+    assert!(session("get --endpoints=").flags.list("endpoints").is_empty());
+}
+
+#[test]
+fn only_arguments_may_be_arbitrary_bytes() {
+    let parse = |word: &[u8]| Flags::parse_request(get_flags(), &[word.to_vec()]).map(|flags| flags.args);
+    assert_eq!(parse(b"\xff").unwrap(), [b"\xff"]);
+    assert!(parse(b"--order=\xff").unwrap_err().contains("UTF-8"));
+}
+
+#[test]
+fn usage_errors_name_the_mistake() {
+    for (line, expected) in [
+        ("gett a", "'get'"),
+        ("comp 1", "'compaction'"),
+        ("get --prefx", "'--prefix'"),
+        ("get --limit=x", "'x' for '--limit"),
+    ] {
+        let failure = parse_line(line).err().unwrap();
+        assert!(failure.exit == Exit::Failed && failure.text.contains(expected), "{line}: {failure:?}");
+    }
+}
+
+/// Rendering help also runs clap's consistency checks, such as the one for duplicate flags.
+#[test]
+fn every_command_has_help() {
+    fn check(line: &str, command: &Command) {
+        let Ok(Invocation::Help(help)) = parse_line(&format!("{line} --help")) else { panic!("{line}") };
+        assert!(help.starts_with(command.about), "{line}: {help}");
+        for subcommand in &command.subcommands {
+            assert!(help.contains(subcommand.name), "{line}: {help}");
+            check(&format!("{line} {}", subcommand.name), subcommand);
+        }
+    }
+    check("", &commands::root("kvorumctl"));
+    for line in ["", "member", "member nosuch", "-h get"] {
+        assert!(matches!(parse_line(line), Ok(Invocation::Help(_))), "{line}");
+    }
+}
+
+#[test]
+fn bash_completes_commands_flags_and_values() {
+    let script = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&script, completion::script("kvorumctl", clap_complete::Shell::Bash)).unwrap();
+    let complete = r#"source "$0"; COMP_WORDS=(kvorumctl "$@"); COMP_CWORD=$#
+        _kvorumctl kvorumctl "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
+    for (line, expected) in [
+        ("--hex sn", "snapshot"),
+        ("lease k", "keep-alive"),
+        ("lease keep-alive --on", "--once"),
+        ("member list -w t", "table"),
+    ] {
+        let mut bash = std::process::Command::new("bash");
+        let output = bash.args(["-c", complete]).arg(script.path()).args(line.split(' ')).output().unwrap();
+        assert_eq!(lossy(&output.stdout).trim(), expected, "{line}");
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads the TLS and authentication flags.
+
+use kvorum_client::{Identity, Tls, User};
+
+use crate::cli::Flags;
+use crate::fail::Failure;
+use crate::terminal;
+
+#[derive(Clone)]
+pub(super) struct Security {
+    pub tls: Tls,
+    /// The name that server certificates must have, instead of the endpoint's host.
+    pub server_name: Option<String>,
+    pub credentials: Credentials,
+}
+
+#[derive(Clone)]
+pub(super) enum Credentials {
+    None,
+    User(User),
+    Token(String),
+}
+
+impl Security {
+    /// Reads the global flags.
+    pub(super) fn read(flags: &Flags) -> Result<Security, Failure> {
+        for name in ["cert", "key", "cacert"] {
+            if flags.changed(name) && flags.text(name).is_empty() {
+                return Err(Failure::bad_args(format!("empty string is passed to --{name} option")));
+            }
+        }
+        // SRV records are not authenticated, so secure discovery verifies the domain that the user gave.
+        let server_name = flags.non_empty("discovery-srv").filter(|_| !flags.bool("insecure-discovery"));
+        let base = Tls {
+            skip_verify: flags.bool("insecure-skip-tls-verify"),
+            by_default: server_name.is_some(),
+            ..Tls::default()
+        };
+        let tls = read_tls(flags, "", base)?;
+        let credentials = match flags.non_empty("auth-jwt-token") {
+            Some(token) => Credentials::Token(token.to_owned()),
+            None => read_user(flags.text("user"), flags.text("password"), "Password: ")?,
+        };
+        Ok(Security { tls, server_name: server_name.map(str::to_owned), credentials })
+    }
+
+    /// Reads the `--dest-` flags of `make-mirror`. The destination inherits nothing from the source.
+    pub(super) fn read_destination(flags: &Flags) -> Result<Security, Failure> {
+        Ok(Security {
+            tls: read_tls(flags, "dest-", Tls::default())?,
+            server_name: None,
+            credentials: read_user(
+                flags.text("dest-user"),
+                flags.text("dest-password"),
+                "Destination Password: ",
+            )?,
+        })
+    }
+}
+
+fn read_tls(flags: &Flags, prefix: &str, mut tls: Tls) -> Result<Tls, Failure> {
+    let file = |name: &str| flags.non_empty(&format!("{prefix}{name}"));
+    tls.ca = file("cacert").map(Into::into);
+    tls.identity = match (file("cert"), file("key")) {
+        (Some(certificate), Some(key)) => Some(Identity { certificate: certificate.into(), key: key.into() }),
+        (None, None) => None,
+        _ => return Err(Failure::bad_args(format!("--{prefix}cert and --{prefix}key must be set together"))),
+    };
+    // Any TLS flag turns on TLS for endpoints without a scheme.
+    tls.by_default = tls != Tls::default() || !flags.bool(&format!("{prefix}insecure-transport"));
+    if tls.ca.is_some() || tls.identity.is_some() {
+        tls.check().map_err(Failure::bad_args)?;
+    }
+    Ok(tls)
+}
+
+fn read_user(user: &str, password: &str, prompt: &str) -> Result<Credentials, Failure> {
+    let (name, password) = match user.split_once(':') {
+        _ if user.is_empty() || !password.is_empty() => (user, password.to_owned()),
+        Some((name, password)) => (name, password.to_owned()),
+        None => (user, terminal::ask_password(prompt)?),
+    };
+    // etcd's client authenticates only if it has both. A client certificate may still identify the user.
+    if name.is_empty() || password.is_empty() {
+        return Ok(Credentials::None);
+    }
+    Ok(Credentials::User(User { name: name.to_owned(), password }))
+}

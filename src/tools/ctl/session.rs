@@ -1,0 +1,163 @@
+//! One invocation of a command: its arguments, flags and `ETCDCTL_` variables.
+
+use kvorum_client::Client;
+
+use crate::cli::Flags;
+use crate::fail::{Exit, Failure};
+use crate::globals::{self, Environment, Globals, log_line};
+use crate::print::Printer;
+use crate::{block_on, discovery, say, watch};
+
+pub(crate) struct Session {
+    pub program: &'static str,
+    pub command: &'static str,
+    pub flags: Flags,
+    /// The global and group flags. Only these can be set by variables.
+    pub inherited: Vec<String>,
+    pub environment: Environment,
+    /// Endpoints from SRV records. If there are any, they replace `--endpoints`.
+    pub endpoints: Vec<String>,
+}
+
+impl Session {
+    pub(crate) fn args(&self) -> &[Vec<u8>] {
+        &self.flags.args
+    }
+
+    /// Returns exactly `N` arguments as text, or fails with `usage`.
+    pub(crate) fn text_args<const N: usize>(&self, usage: &str) -> Result<[String; N], Failure> {
+        let args: Result<Vec<_>, _> = self.args().iter().map(|arg| utf8_arg(arg)).collect();
+        args?.try_into().map_err(|_| Failure::bad_args(usage))
+    }
+
+    /// Looks up the SRV records of `--discovery-srv`, if it is set.
+    pub(crate) fn discover_endpoints(mut self) -> Result<Session, Failure> {
+        block_on(async {
+            self.endpoints = discovery::endpoints(&self).await?;
+            Ok(())
+        })?;
+        Ok(self)
+    }
+
+    /// Returns a client that connects and authenticates on first use.
+    pub(crate) fn open(&mut self) -> Result<(Client, Printer), Failure> {
+        let (globals, printer) = self.globals()?;
+        Ok((globals.client()?, printer))
+    }
+
+    /// Returns an authenticated client. Commands check their arguments first, as etcdctl does.
+    pub(crate) async fn connect(&mut self) -> Result<(Client, Printer), Failure> {
+        let (globals, printer) = self.globals()?;
+        Ok((globals.connect().await?, printer))
+    }
+
+    /// Applies the variables and reads the connection settings, which may prompt for a password.
+    pub(crate) fn globals(&mut self) -> Result<(Globals, Printer), Failure> {
+        let printer = self.printer()?;
+        let mut globals = Globals::read(&self.flags)?;
+        if !self.endpoints.is_empty() {
+            globals.endpoints.clone_from(&self.endpoints);
+        }
+        Ok((globals, printer))
+    }
+
+    /// Applies the variables and reads the output format. Call it only once.
+    pub(crate) fn printer(&mut self) -> Result<Printer, Failure> {
+        say(&self.apply_environment()?);
+        if self.flags.bool("debug") {
+            for flag in &self.inherited {
+                say(&(redacted(&globals::variable(flag), &self.flags.display(flag)) + "\n"));
+            }
+        }
+        let format = self.flags.text("write-out").parse();
+        let format = format.map_err(|()| Failure::new(Exit::BadFeature, "unsupported output format"))?;
+        Ok(Printer { format, hex: self.flags.bool("hex"), value_only: false })
+    }
+
+    /// Returns a text flag, or else its variable, before the variables are applied.
+    pub(crate) fn given(&self, flag: &str) -> &str {
+        self.flags.non_empty(flag).unwrap_or_else(|| self.variable(&globals::variable(flag)))
+    }
+
+    pub(crate) fn variable(&self, name: &str) -> &str {
+        self.environment.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+    }
+
+    /// Sets flags from variables and returns warnings. Setting both a flag and its variable is an error.
+    fn apply_environment(&mut self) -> Result<String, Failure> {
+        const CONFLICT: &str = "conflicting environment variable is shadowed by corresponding command-line flag \
+                                (either unset environment variable or disable flag))";
+        let mut warnings = String::new();
+        for (name, value) in self.environment.iter().filter(|(name, _)| name.starts_with("ETCDCTL_")) {
+            let warning = match self.inherited.iter().find(|flag| globals::variable(flag) == *name) {
+                Some(flag) if self.flags.changed(flag) => {
+                    let text = log_line("fatal", CONFLICT, &[("environment-variable", name)]);
+                    return Err(Failure { exit: Exit::Failed, text });
+                }
+                Some(flag) if !value.is_empty() => match self.flags.set(flag, value) {
+                    Ok(()) => continue,
+                    Err(_) => "ignoring environment variable with an invalid value",
+                },
+                None if self.command == "watch" && (name == watch::KEY || name == watch::RANGE_END) => {
+                    continue;
+                }
+                _ => "unrecognized environment variable",
+            };
+            warnings += &log_line("warn", warning, &[("environment-variable", &redacted(name, value))]);
+        }
+        Ok(warnings)
+    }
+}
+
+/// Converts an argument to text. The error omits it because it may contain a password.
+pub(crate) fn utf8_arg(arg: &[u8]) -> Result<String, Failure> {
+    String::from_utf8(arg.to_vec())
+        .map_err(|error| Failure::bad_args(format!("an argument is not valid UTF-8: {error}")))
+}
+
+/// Formats `NAME=VALUE` for standard error, without credentials.
+fn redacted(name: &str, value: &str) -> String {
+    let is_secret = !value.is_empty() && ["USER", "PASS", "TOKEN"].iter().any(|word| name.contains(word));
+    format!("{name}={}", if is_secret { "<redacted>" } else { value })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn session(line: &str, variables: &[(&str, &str)]) -> Session {
+        let environment =
+            variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        Session { environment, ..crate::cli::tests::session(line) }
+    }
+
+    #[test]
+    fn variables_set_global_and_group_flags() {
+        let variables = [("ETCDCTL_CLUSTER", "true"), ("ETCDCTL_ENDPOINTS", "a:1,b:2"), ("HOME", "/root")];
+        let mut session = session("endpoint status", &variables);
+        assert_eq!(session.apply_environment().unwrap(), "");
+        assert_eq!(session.flags.list("endpoints"), ["a:1", "b:2"]);
+        assert!(session.flags.bool("cluster"));
+    }
+
+    #[test]
+    fn flag_conflicts_with_its_variable() {
+        let failure =
+            session("get --endpoints=c:3", &[("ETCDCTL_ENDPOINTS", "a:1")]).apply_environment().unwrap_err();
+        assert!(failure.text.contains("shadowed") && failure.text.contains("ETCDCTL_ENDPOINTS"));
+    }
+
+    #[test]
+    fn unusable_variables_are_reported_without_secrets() {
+        let variables =
+            [("ETCDCTL_API", "3"), ("ETCDCTL_COMMAND_TIMEOUT", "soon"), ("ETCDCTL_PASSWD", "secret")];
+        let mut session = session("get a", &variables);
+        let warnings = session.apply_environment().unwrap();
+        for expected in ["ETCDCTL_API=3", "ETCDCTL_COMMAND_TIMEOUT=soon", "ETCDCTL_PASSWD=<redacted>"] {
+            assert!(warnings.contains(expected), "{warnings}");
+        }
+        assert_eq!(session.flags.duration("command-timeout"), Duration::from_secs(5));
+    }
+}

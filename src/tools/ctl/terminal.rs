@@ -1,0 +1,63 @@
+//! Password prompts and progress bars.
+//!
+//! Progress bars go to standard error, appear only on a terminal, and are cleared when dropped.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::fail::Failure;
+use crate::print;
+
+/// Asks for a password without echo. If standard input is not a terminal, reads one line from it.
+pub(super) fn ask_password(prompt: &str) -> Result<String, Failure> {
+    let password = if std::io::stdin().is_terminal() {
+        rpassword::prompt_password(prompt)
+            .map_err(|error| Failure::failed(format!("failed to ask password: {error}")))?
+    } else {
+        print(format!("{prompt}\n"))?;
+        read_line()?
+    };
+    Ok(password.trim().to_owned())
+}
+
+pub(super) fn read_line() -> Result<String, Failure> {
+    let mut line = String::new();
+    std::io::stdin()
+        .read_line(&mut line)
+        .map_err(|error| Failure::failed(format!("read /dev/stdin: {error}")))?;
+    Ok(line)
+}
+
+/// What a progress bar counts.
+#[derive(Clone, Copy)]
+pub(super) enum Unit {
+    Bytes,
+    Keys,
+    /// Units of work that mean nothing to the user.
+    Steps,
+}
+
+pub(super) fn progress_bar(message: &'static str, unit: Unit) -> ProgressBar {
+    let amount = match unit {
+        Unit::Bytes => "{decimal_bytes}/{decimal_total_bytes}, {decimal_bytes_per_sec}",
+        Unit::Keys => "{human_pos}/{human_len} keys",
+        Unit::Steps => "{percent:>3}%",
+    };
+    let style = ProgressStyle::with_template(&format!("{{msg}} [{{bar:20}}] {amount}, {{eta}} left"));
+    let style = style.expect("the template is valid").progress_chars("=> ");
+    let bar = ProgressBar::no_length().with_style(style).with_message(message);
+    if !bar.is_hidden() {
+        bar.enable_steady_tick(Duration::from_millis(200));
+    }
+    bar
+}
+
+/// Returns a callback that moves `bar` to `done` of `total`.
+pub(super) fn progress_callback(bar: ProgressBar) -> impl Fn(u64, u64) + Send + Sync {
+    move |done, total| {
+        bar.set_length(total);
+        bar.set_position(done);
+    }
+}
