@@ -120,6 +120,12 @@ impl Fs for Disk {
     }
 }
 
+/// Opens a file that may be write-protected, such as a backup.
+#[doc(hidden)]
+pub fn open_read_only(path: &Path) -> io::Result<Arc<dyn File>> {
+    Disk::default().wrap(fs::File::open(path)?)
+}
+
 impl Disk {
     fn wrap(&self, file: fs::File) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(DiskFile { file, unsafe_no_fsync: self.unsafe_no_fsync }))

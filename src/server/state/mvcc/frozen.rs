@@ -1,25 +1,55 @@
 //! The key space standing still, for a checkpoint, and its return from one.
 
+use std::io;
+
 use bytes::Bytes;
 use kvorum_core::types::Revision;
+use prost::encoding::encode_varint;
 
 use super::compaction::Trim;
 use super::hash::HashKv;
 use super::key_index::{Place, Version};
 use super::log::{self, Location, SharedChunk};
-use super::record::Record;
+use super::record::{Draft, DraftPut, Record};
 use super::revision::Stamp;
 use super::store::{Space, Store};
+
+/// The offset in a [`Location`] must be lower.
+const PIECE_OFFSET_MAX: usize = 1 << 22;
+
+/// One row of etcd's `key` bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct StoredRecord<'a> {
+    pub main: Revision,
+    pub sub: u32,
+    pub is_tombstone: bool,
+    /// An encoded `mvccpb.KeyValue`, or nothing for the marker of a revision bump.
+    pub body: &'a [u8],
+}
 
 /// The key space at one moment. Taking it costs a reference per chunk and at most one chunk's copy.
 pub(crate) struct Frozen {
     pub(crate) revision: Revision,
     pub(crate) compacted: Revision,
     pub(crate) hashes: Vec<HashKv>,
+    pub(crate) is_compaction_finished: bool,
     chunks: Vec<SharedChunk>,
 }
 
 impl Frozen {
+    /// Visits the records in order of revision, and stops at the first error.
+    pub(crate) fn visit_records(
+        &self,
+        visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        for chunk in &self.chunks {
+            for (_, Record { stamp, tombstone, body, .. }) in log::records(&chunk.living()) {
+                visit(StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body })?;
+            }
+        }
+        Ok(())
+    }
+
     /// The revision log in order: pieces of whole records, and how many there are in each.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = (Bytes, u64)> {
         let pieces = self.chunks.iter().map(SharedChunk::living).filter(|data| !data.is_empty());
@@ -37,12 +67,14 @@ impl Store {
             revision: space.revision,
             compacted: space.compacted,
             hashes: space.hashes.clone(),
+            is_compaction_finished: space.trims.is_empty(),
             chunks: space.log.share(),
         }
     }
 
     /// Puts a rebuilt key space in the place of this one. Handles stay valid; running reads finish or start again.
-    pub(crate) fn install(&self, rebuilt: Rebuilt) {
+    pub(crate) fn install(&self, mut rebuilt: Rebuilt) {
+        rebuilt.space.log.seal();
         self.replace(rebuilt.space);
     }
 }
@@ -52,6 +84,7 @@ pub(crate) struct Rebuilt {
     space: Space,
     /// The last record's place.
     last: Stamp,
+    last_bump_marker: Option<Location>,
 }
 
 impl Rebuilt {
@@ -64,7 +97,50 @@ impl Rebuilt {
             // The log may hold dead records that were not trimmed yet when it was frozen.
             space.trims.push_back(Trim::again(compacted));
         }
-        Ok(Rebuilt { space, last: Stamp::default() })
+        Ok(Rebuilt { space, last: Stamp::default(), last_bump_marker: None })
+    }
+
+    /// Checks and appends the next record, and raises the store's revision to it.
+    pub(crate) fn push(&mut self, stored: StoredRecord<'_>) -> Result<(), String> {
+        let StoredRecord { main, sub, is_tombstone, body } = stored;
+        let stamp = Stamp { main, sub };
+        if stamp <= self.last {
+            return Err(format!("revision {main} is out of order"));
+        }
+        self.space.revision = self.space.revision.max(main);
+        let record = Record { stamp, tombstone: is_tombstone, body, len: body.len() };
+        if self.is_bump_marker(&record) {
+            let mut piece = Vec::new();
+            for number in [main.0 as u64, u64::from(sub) << 1, 0] {
+                encode_varint(number, &mut piece);
+            }
+            return self.add_piece(piece.into()).map(drop);
+        }
+        let fields =
+            record.fields().ok_or_else(|| format!("revision {main}.{sub} does not hold a key-value"))?;
+        let put = DraftPut {
+            create: fields.create,
+            version: fields.version,
+            value: fields.value,
+            lease: fields.lease,
+        };
+        let location =
+            self.space.log.append(&Draft { stamp, key: fields.key, put: (!is_tombstone).then_some(put) });
+        self.last = stamp;
+        self.add(location, &record)
+    }
+
+    /// Appends a bump marker at `revision` and compacts up to it.
+    pub(crate) fn bump_to(&mut self, revision: Revision) -> Result<(), String> {
+        self.space.compacted = revision;
+        self.space.trims = [Trim::again(revision)].into();
+        self.push(StoredRecord { main: revision, sub: 0, is_tombstone: false, body: &[] })
+    }
+
+    /// `etcdutl snapshot restore --bump-revision` writes an empty record, which counts in etcd's HashKV until the
+    /// next bump. It is not in the key index, and has a chunk of its own so that compaction never moves it.
+    fn is_bump_marker(&self, record: &Record<'_>) -> bool {
+        record.body.is_empty() && !record.tombstone && record.stamp.main <= self.space.compacted
     }
 
     /// Takes the next piece of the log; answers the number of its records.
@@ -75,6 +151,9 @@ impl Rebuilt {
         let mut records = Vec::new();
         let mut offset = 0;
         while offset < data.len() {
+            if offset >= PIECE_OFFSET_MAX {
+                return Err(format!("a record starts at byte {offset}, beyond the end of a chunk"));
+            }
             let record =
                 Record::parse(&data[offset..]).ok_or_else(|| format!("truncated record at byte {offset}"))?;
             records.push((offset, record));
@@ -94,7 +173,12 @@ impl Rebuilt {
         }
         let number = self.space.log.append_chunk(data.clone(), first.stamp.main, last.stamp.main);
         for (offset, record) in &records {
-            self.add(Location::new(number, *offset), record)?;
+            let location = Location::new(number, *offset);
+            if records.len() > 1 || !self.is_bump_marker(record) {
+                self.add(location, record)?;
+            } else if let Some(previous) = self.last_bump_marker.replace(location) {
+                self.space.log.supersede(previous, record.stamp.main);
+            }
         }
         self.last = last.stamp;
         Ok(records.len() as u64)
@@ -129,7 +213,7 @@ impl Rebuilt {
                 (Some(_), true) => true,
                 (None, true) => false,
                 (Some(before), false) => {
-                    (fields.create, fields.version) == (before.create, before.version + 1)
+                    (fields.create, fields.version - 1) == (before.create, before.version)
                 }
                 (None, false) => fields.version == 1,
             };

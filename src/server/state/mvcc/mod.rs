@@ -24,6 +24,8 @@ mod revision;
 
 pub(crate) use effort::SOON_DONE_KEYS;
 pub use events::History;
+#[doc(hidden)]
+pub use frozen::StoredRecord;
 pub(crate) use frozen::{Frozen, Rebuilt};
 pub use hash::HashKv;
 pub(crate) use store::WriteError;

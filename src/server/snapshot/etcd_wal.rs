@@ -1,0 +1,207 @@
+//! Finds the owner and the end of an etcd WAL. Entries are not replayed.
+//!
+//! ```text
+//! segment = frames, preallocated zeros
+//! frame   = u64 little-endian (56 bits of record length, 3 bits of padding length), walpb.Record, padding
+//! ```
+//! Each record carries the CRC-32C of all record data so far, including that of earlier segments.
+
+use std::io::{self, Read};
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use kvorum_core::types::{ClusterId, MemberId};
+use prost::Message;
+
+use crate::source::FileSource;
+use crate::{Error, FileError};
+
+const METADATA: i64 = 1;
+const ENTRY: i64 = 2;
+const HARD_STATE: i64 = 3;
+const CRC: i64 = 4;
+const SNAPSHOT: i64 = 5;
+
+#[derive(Message)]
+struct Record {
+    #[prost(int64, tag = "1")]
+    kind: i64,
+    #[prost(uint32, tag = "2")]
+    crc: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    data: Bytes,
+}
+
+#[derive(Message)]
+struct Metadata {
+    #[prost(uint64, tag = "1")]
+    member: u64,
+    #[prost(uint64, tag = "2")]
+    cluster: u64,
+}
+
+#[derive(Message)]
+struct Entry {
+    #[prost(uint64, tag = "2")]
+    term: u64,
+    #[prost(uint64, tag = "3")]
+    index: u64,
+}
+
+#[derive(Message)]
+struct HardState {
+    #[prost(uint64, tag = "1")]
+    term: u64,
+    #[prost(uint64, tag = "3")]
+    commit: u64,
+}
+
+#[derive(Message)]
+struct SnapshotMarker {
+    #[prost(uint64, tag = "1")]
+    index: u64,
+    #[prost(uint64, tag = "2")]
+    term: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WalSummary {
+    pub owner: Option<(MemberId, ClusterId)>,
+    /// The highest index of any entry, commit or Raft snapshot.
+    pub last_index: u64,
+    /// The highest term. It is 1 until the first election.
+    pub last_term: u64,
+    /// The running checksum.
+    pub crc: u32,
+}
+
+impl WalSummary {
+    /// Reads the segments, which must be in order.
+    pub fn read(segments: &[PathBuf]) -> Result<Self, FileError> {
+        let mut summary = Self::default();
+        for path in segments {
+            let mut add = || summary.add_segment(&mut FileSource::open(path)?.reader());
+            add().map_err(|error| error.in_file(path))?;
+        }
+        Ok(summary)
+    }
+
+    /// Reads the next segment. A torn last record is an error, because it looks the same as a damaged write.
+    pub fn add_segment(&mut self, segment: &mut dyn Read) -> Result<(), Error> {
+        let mut offset = 0;
+        loop {
+            let damaged = move |reason| Error::WalDamaged { offset, reason };
+            let head = read_up_to(segment, 8)?;
+            if head.iter().all(|byte| *byte == 0) {
+                if offset == 0 || !is_all_zeros(segment)? {
+                    return Err(damaged("a record is missing"));
+                }
+                return Ok(());
+            }
+            let head = u64::from_le_bytes(head.try_into().map_err(|_| damaged("truncated record"))?);
+            let (length, padding) = (head & ((1 << 56) - 1), (head >> 56) & 7);
+            let frame = Bytes::from(read_up_to(segment, length + padding)?);
+            if frame.len() as u64 != length + padding {
+                return Err(damaged("truncated record"));
+            }
+            let record =
+                Record::decode(frame.slice(..length as usize)).map_err(|_| damaged("invalid record"))?;
+            // Older segments may have been purged, so the first one supplies the initial value.
+            let is_initial = record.kind == CRC && self.owner.is_none();
+            self.crc = if is_initial { record.crc } else { crc32c::crc32c_append(self.crc, &record.data) };
+            if self.crc != record.crc {
+                return Err(damaged("checksum mismatch"));
+            }
+            self.add_record(record).ok_or_else(|| damaged("invalid record"))?;
+            offset += 8 + length + padding;
+        }
+    }
+
+    fn add_record(&mut self, Record { kind, data, .. }: Record) -> Option<()> {
+        let (term, index) = match kind {
+            ENTRY => Entry::decode(data).map(|entry| (entry.term, entry.index)).ok()?,
+            HARD_STATE => HardState::decode(data).map(|state| (state.term, state.commit)).ok()?,
+            SNAPSHOT => SnapshotMarker::decode(data).map(|marker| (marker.term, marker.index)).ok()?,
+            METADATA => {
+                let metadata = Metadata::decode(data).ok()?;
+                let owner = (MemberId(metadata.member), ClusterId(metadata.cluster));
+                return (*self.owner.get_or_insert(owner) == owner).then_some(());
+            }
+            _ => return (kind == CRC).then_some(()),
+        };
+        self.last_term = self.last_term.max(term);
+        self.last_index = self.last_index.max(index);
+        Some(())
+    }
+}
+
+/// The buffer grows with the data, so a damaged length cannot exhaust memory.
+fn read_up_to(from: &mut dyn Read, limit: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(limit.min(1 << 16) as usize);
+    from.take(limit).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn is_all_zeros(from: &mut dyn Read) -> io::Result<bool> {
+    let (mut block, zeros) = ([0; 8192], [0; 8192]);
+    while from.read(&mut block)? > 0 {
+        if block != zeros {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a segment that continues the checksum `crc` and ends with the given record.
+    fn segment(crc: &mut u32, kind: i64, last: impl Message) -> Vec<u8> {
+        let metadata = Metadata { member: 7, cluster: 8 }.encode_to_vec();
+        let mut segment = Vec::new();
+        for (kind, data) in [(CRC, Vec::new()), (METADATA, metadata), (kind, last.encode_to_vec())] {
+            *crc = crc32c::crc32c_append(*crc, &data);
+            let record = Record { kind, crc: *crc, data: data.into() }.encode_to_vec();
+            segment.extend((record.len() as u64).to_le_bytes());
+            segment.extend(record);
+        }
+        segment
+    }
+
+    fn last_index(segments: &[&[u8]]) -> Result<u64, String> {
+        let mut summary = WalSummary::default();
+        for mut segment in segments.iter().copied() {
+            summary.add_segment(&mut segment).map_err(|error| error.to_string())?;
+        }
+        Ok(summary.last_index)
+    }
+
+    #[test]
+    fn entries_commits_and_snapshots_extend_the_log() {
+        let mut crc = 0;
+        let first = segment(&mut crc, ENTRY, Entry { term: 2, index: 5 });
+        let second = segment(&mut crc, HARD_STATE, HardState { term: 2, commit: 6 });
+        let third = segment(&mut crc, SNAPSHOT, SnapshotMarker { term: 2, index: 9 });
+        assert_eq!(last_index(&[&first]), Ok(5));
+        assert_eq!(last_index(&[&first, &second]), Ok(6));
+        assert_eq!(last_index(&[&second, &third]), Ok(9));
+        assert!(last_index(&[&first, &third]).unwrap_err().contains("checksum mismatch"));
+    }
+
+    #[test]
+    fn damage_is_not_mistaken_for_the_end_of_the_log() {
+        let intact = segment(&mut 0, ENTRY, Entry { term: 2, index: 5 });
+        let (torn, zeros) = (&intact[..intact.len() - 1], &[0; 100][..]);
+        assert_eq!(last_index(&[&[&intact, zeros].concat()]), Ok(5));
+        for (segment, expected) in [
+            (torn.to_vec(), "truncated record"),
+            ([torn, zeros].concat(), "checksum mismatch"),
+            ([&intact, zeros, &intact].concat(), "a record is missing"),
+            (zeros.to_vec(), "a record is missing"),
+            (vec![0xff; 100], "truncated record"),
+        ] {
+            assert!(last_index(&[&segment]).unwrap_err().contains(expected), "{expected}");
+        }
+    }
+}

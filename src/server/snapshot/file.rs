@@ -1,0 +1,97 @@
+//! Operations on snapshot files. None of them modifies the file.
+
+use std::io::{BufRead, Read};
+use std::path::Path;
+
+use kvorum_core::types::Revision;
+use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+
+use crate::bbolt::Database;
+use crate::source::FileSource;
+use crate::{Error, FileError, HashKv, Progress, Snapshot, Source, Status, load};
+
+/// What to do about the SHA-256 at the end. A database that was copied from a data directory has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Checksum {
+    Require,
+    VerifyIfPresent,
+    Ignore,
+}
+
+/// Checks that the file ends with the SHA-256 of its contents.
+pub fn verify(path: &Path, progress: Progress<'_>) -> Result<(), FileError> {
+    let verify = || verify_checksum(&FileSource::open(path)?, progress);
+    verify().map_err(|error| error.in_file(path))
+}
+
+/// Checks the structure of the file, and its checksum if it has one.
+pub fn status(path: &Path, progress: Progress<'_>) -> Result<Status, FileError> {
+    read_file(path, Checksum::VerifyIfPresent, progress, crate::status::read)
+        .map_err(|error| error.in_file(path))
+}
+
+/// Returns the hash of the history up to `revision`, or of all history if that is 0.
+pub fn hash_kv(path: &Path, revision: i64, progress: Progress<'_>) -> Result<HashKv, FileError> {
+    // `etcdutl hashkv` writes to the file, so the checksum is stale after that has run.
+    let snapshot = load_file(path, Checksum::Ignore, 0, progress)?;
+    let hashed = snapshot.image.store().hash_kv(Revision(revision));
+    hashed.map(|(hash, _)| hash).map_err(|error| Error::Revision(error).in_file(path))
+}
+
+/// Runs [`load`] on a file.
+pub fn load_file(
+    path: &Path,
+    checksum: Checksum,
+    bump: u64,
+    progress: Progress<'_>,
+) -> Result<Snapshot, FileError> {
+    read_file(path, checksum, progress, |source, progress| load(source, bump, progress))
+        .map_err(|error| error.in_file(path))
+}
+
+/// Verifies the checksum and then runs `read`. Each pass counts as half of the progress.
+fn read_file<T>(
+    path: &Path,
+    checksum: Checksum,
+    progress: Progress<'_>,
+    read: impl FnOnce(&dyn Source, Progress<'_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let file = FileSource::open(path)?;
+    let result =
+        if checksum == Checksum::Require || checksum == Checksum::VerifyIfPresent && has_checksum(&file) {
+            verify_checksum(&file, &|done, total| progress(done / 2, total))?;
+            read(&file, &|done, total| progress(total.midpoint(done), total))?
+        } else {
+            read(&file, progress)?
+        };
+    progress(file.size(), file.size());
+    Ok(result)
+}
+
+/// The size of a database is a multiple of 512.
+fn has_checksum(file: &FileSource) -> bool {
+    file.size() % 512 == SHA256_OUTPUT_LEN as u64
+}
+
+fn verify_checksum(file: &FileSource, progress: Progress<'_>) -> Result<(), Error> {
+    if !has_checksum(file) {
+        // Prefer the error for a truncated or unrelated file, because skipping the check would not help.
+        Database::open(file, progress)?;
+        return Err(Error::ChecksumMissing);
+    }
+    let mut database = file.reader().take(file.size() - SHA256_OUTPUT_LEN as u64);
+    let mut digest = Context::new(&SHA256);
+    while let block @ [_, ..] = database.fill_buf()? {
+        digest.update(block);
+        let count = block.len();
+        database.consume(count);
+        progress(file.size() - database.limit(), file.size());
+    }
+    let (mut expected, found) = ([0; SHA256_OUTPUT_LEN], digest.finish());
+    database.into_inner().read_exact(&mut expected)?;
+    if found.as_ref() != expected {
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        return Err(Error::ChecksumMismatch { expected: hex(&expected), found: hex(found.as_ref()) });
+    }
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! Decodes an etcd database into replicated state.
+
+use std::collections::BTreeMap;
+
+use bytes::Buf;
+use kvorum_core::membership::Member;
+use kvorum_core::types::{LeaseId, Revision};
+use kvorum_state::apply::{Image, ImageBuilder};
+use kvorum_state::auth::AuthImage;
+use prost::Message;
+use ring::digest::{Context, SHA256};
+
+use crate::bbolt::{Bucket, Database};
+use crate::schema::{self, LeaseRow, MemberRow, bucket, invalid_row, setting};
+use crate::{Error, Progress, Source};
+
+/// A bump may not exceed this revision, so that later writes cannot overflow.
+const BUMPED_REVISION_MAX: i64 = 1 << 62;
+
+/// The validated contents of an etcd database.
+pub struct Snapshot {
+    pub image: Image,
+    /// A hash of everything in `image`. It is the same before and after `etcdutl snapshot restore`.
+    /// Members of different releases compare it, so its definition must not change.
+    pub fingerprint: u64,
+    pub members: Vec<Member>,
+    /// The last Raft entry that was applied to the database.
+    pub consistent_index: u64,
+}
+
+/// Reads a database without checking its SHA-256. If `bump` is not 0, adds it to the revision and compacts there.
+pub fn load(source: &dyn Source, bump: u64, progress: Progress<'_>) -> Result<Snapshot, Error> {
+    let mut database = Database::open(source, progress)?;
+    let buckets = database.buckets()?;
+    if [bucket::KEY, bucket::META].iter().any(|name| !buckets.contains_key(name.as_bytes())) {
+        return Err(Error::NotASnapshot);
+    }
+    let mut reader = Reader { database, buckets, digest: Context::new(&SHA256) };
+    let (compacted, consistent_index) = reader.read_meta()?;
+    let mut members = Vec::new();
+    reader.decode(bucket::MEMBERS, |_, value| {
+        serde_json::from_slice::<MemberRow>(value).ok().map(|row| members.push(row.into()))
+    })?;
+    let mut image = reader.read_keys(compacted, bump)?;
+    reader.decode(bucket::LEASE, |key, value| {
+        let row = LeaseRow::decode(value).ok().filter(|row| row.id != 0 && key == row.id.to_be_bytes())?;
+        image.add_lease(LeaseId(row.id), row.ttl, row.remaining_ttl);
+        Some(())
+    })?;
+    let mut alarms = Vec::new();
+    reader.decode(bucket::ALARM, |key, _| {
+        Message::decode(key).ok().map(|row| alarms.extend(schema::decode_alarm(row)))
+    })?;
+    let image = image.finish(reader.read_auth()?, alarms);
+    reader.digest.update(&image.store().compacted_revision().0.to_be_bytes());
+    let fingerprint = reader.digest.finish().as_ref().get_u64();
+    Ok(Snapshot { image, fingerprint, members, consistent_index })
+}
+
+struct Reader<'a> {
+    database: Database<'a>,
+    buckets: BTreeMap<Vec<u8>, Bucket>,
+    digest: Context,
+}
+
+impl Reader<'_> {
+    /// Returns the compacted revision and the consistent index.
+    fn read_meta(&mut self) -> Result<(Revision, u64), Error> {
+        let (mut compacted, mut index, mut version) = (Revision(-1), 0, String::new());
+        self.decode(bucket::META, |key, value| {
+            match key {
+                // An unfinished compaction may have deleted any part of the history below its revision.
+                setting::SCHEDULED_COMPACTION | setting::FINISHED_COMPACTION => {
+                    compacted = compacted.max(schema::decode_record(value, &[])?.main);
+                }
+                setting::CONSISTENT_INDEX => index = u64::from_be_bytes(value.try_into().ok()?),
+                setting::STORAGE_VERSION => version = String::from_utf8(value.to_vec()).ok()?,
+                _ => {}
+            }
+            Some(())
+        })?;
+        if !schema::is_supported_version(&version) {
+            return Err(Error::UnsupportedVersion(version));
+        }
+        Ok((compacted, index))
+    }
+
+    fn read_keys(&mut self, compacted: Revision, bump: u64) -> Result<ImageBuilder, Error> {
+        let mut image = ImageBuilder::new(compacted).map_err(Error::Damaged)?;
+        let mut latest = compacted.max(Revision(0));
+        self.scan(bucket::KEY, |key, value| {
+            let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
+            latest = latest.max(record.main);
+            image.push(record).map_err(Error::Damaged)
+        })?;
+        if bump > 0 {
+            let max = (BUMPED_REVISION_MAX - latest.0).max(0);
+            let amount = i64::try_from(bump).ok().filter(|amount| *amount <= max);
+            let bumped = Revision(latest.0 + amount.ok_or(Error::BumpTooLarge { bump, max })?);
+            image.bump_to(bumped).map_err(Error::Damaged)?;
+            hash_row(&mut self.digest, bucket::KEY, &schema::encode_revision(bumped, 0, false), &[]);
+        }
+        Ok(image)
+    }
+
+    fn read_auth(&mut self) -> Result<AuthImage, Error> {
+        let mut auth = AuthImage::default();
+        self.decode(bucket::AUTH, |key, value| {
+            // An unknown row may be a damaged `authEnabled`, and ignoring it would disable authentication.
+            match (key, value) {
+                (setting::AUTH_ENABLED, [enabled @ (0 | 1)]) => auth.enabled = *enabled == 1,
+                (setting::AUTH_REVISION, _) => auth.revision = u64::from_be_bytes(value.try_into().ok()?),
+                _ => return None,
+            }
+            Some(())
+        })?;
+        self.decode(bucket::AUTH_USERS, |name, value| {
+            auth.users.push(Message::decode(value).ok()?);
+            (auth.users.last()?.name == name).then_some(())
+        })?;
+        self.decode(bucket::AUTH_ROLES, |name, value| {
+            auth.roles.push(Message::decode(value).ok()?);
+            (auth.roles.last()?.name == name).then_some(())
+        })?;
+        Ok(auth)
+    }
+
+    /// Scans a bucket with a function that returns `None` for an invalid row.
+    fn decode(
+        &mut self,
+        name: &str,
+        mut decode: impl FnMut(&[u8], &[u8]) -> Option<()>,
+    ) -> Result<(), Error> {
+        self.scan(name, |key, value| decode(key, value).ok_or_else(|| invalid_row(name, key)))
+    }
+
+    /// Visits the rows of a bucket and adds them to the fingerprint.
+    fn scan(
+        &mut self,
+        name: &str,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let bucket = self.buckets.remove(name.as_bytes());
+        let bucket = bucket.ok_or_else(|| Error::Damaged(format!("bucket {name:?} is missing")))?;
+        let is_rewritten_by_etcdutl = matches!(name, bucket::META | bucket::MEMBERS);
+        self.database.scan(bucket, &mut |key, value| {
+            if !is_rewritten_by_etcdutl {
+                hash_row(&mut self.digest, name, key, value);
+            }
+            visit(key, value)
+        })
+    }
+}
+
+fn hash_row(digest: &mut Context, bucket: &str, key: &[u8], value: &[u8]) {
+    for part in [bucket.as_bytes(), key, value] {
+        digest.update(&(part.len() as u64).to_be_bytes());
+        digest.update(part);
+    }
+}

@@ -1,0 +1,30 @@
+//! Snapshots in etcd's format: a bbolt database followed by its SHA-256.
+//!
+//! `bbolt` reads and writes the container, and `schema` defines etcd's buckets. [`Export`] streams the replicated
+//! state as a snapshot, and [`load`] reads it back. [`etcd_wal`] reads enough of etcd's WAL to decide whether a
+//! database is up to date. All functions block.
+
+mod bbolt;
+mod error;
+pub mod etcd_wal;
+mod export;
+mod file;
+mod import;
+mod schema;
+mod source;
+mod status;
+
+pub use error::{Error, FileError};
+pub use export::Export;
+pub use file::{Checksum, hash_kv, load_file, status, verify};
+pub use import::{Snapshot, load};
+pub use kvorum_state::mvcc::HashKv;
+pub use schema::STORAGE_VERSION;
+pub use source::Source;
+pub use status::Status;
+
+/// Receives the bytes processed so far and the total.
+pub type Progress<'a> = &'a (dyn Fn(u64, u64) + Sync);
+
+#[cfg(test)]
+mod tests;

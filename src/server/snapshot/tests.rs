@@ -1,0 +1,160 @@
+//! Databases that are hard to obtain from a running etcd. `tests/it/snapshot` uses the real programs.
+
+use std::sync::Mutex;
+
+use kvorum_core::types::{LogIndex, Revision, Term};
+use kvorum_proto::mvccpb::KeyValue;
+use kvorum_state::apply::Applier;
+use prost::Message;
+
+use super::*;
+use crate::bbolt::{Layout, Writer};
+use crate::schema::{LeaseRow, bucket, encode_revision, setting};
+
+type Row = (&'static str, Vec<u8>, Vec<u8>);
+
+fn put(key: &'static str, mod_revision: i64, create_revision: i64, version: i64) -> Row {
+    let pair =
+        KeyValue { key: key.into(), value: "v".into(), create_revision, mod_revision, version, lease: 7 };
+    (bucket::KEY, encode_revision(Revision(mod_revision), 0, false), pair.encode_to_vec())
+}
+
+fn delete(key: &'static str, revision: i64) -> Row {
+    let pair = KeyValue { key: key.into(), ..KeyValue::default() };
+    (bucket::KEY, encode_revision(Revision(revision), 0, true), pair.encode_to_vec())
+}
+
+fn compaction(key: &[u8], revision: i64) -> Row {
+    (bucket::META, key.to_vec(), encode_revision(Revision(revision), 0, false))
+}
+
+fn lease(id: i64) -> Row {
+    (bucket::LEASE, id.to_be_bytes().to_vec(), LeaseRow { id, ttl: 60, remaining_ttl: 0 }.encode_to_vec())
+}
+
+fn history() -> Vec<Row> {
+    vec![put("a", 2, 2, 1), put("b", 3, 3, 1), put("a", 4, 2, 2), delete("b", 5), put("a", 6, 2, 3)]
+}
+
+fn database(rows: &[Row]) -> Vec<u8> {
+    let contents = |writer: &mut Writer<'_>| {
+        for name in ["alarm", "auth", "authRoles", "authUsers", "key", "lease", "members", "meta"] {
+            rows.iter().filter(|row| row.0 == name).try_for_each(|(_, key, value)| writer.put(key, value))?;
+            writer.finish_bucket(name)?;
+        }
+        Ok(())
+    };
+    let mut file = Vec::new();
+    Layout::measure(&contents).unwrap().write(&mut file, &contents).unwrap();
+    file
+}
+
+fn import(file: &[u8], bump: u64) -> Result<Snapshot, Error> {
+    load(&file, bump, &|_, _| {})
+}
+
+/// Restores the snapshot into a state machine, as a starting member does, and saves it from there.
+fn export(snapshot: Snapshot) -> Vec<u8> {
+    let (mut checkpoint, mut applier, mut file) = (Vec::new(), Applier::new(), Vec::new());
+    snapshot.image.into_checkpoint(LogIndex(2), Term(1), Vec::new()).write_to(&mut checkpoint).unwrap();
+    applier.restore(&mut checkpoint.as_slice()).unwrap();
+    Export::new(&applier.checkpoint()).unwrap().write_to(&mut file).unwrap();
+    file
+}
+
+fn summary(snapshot: &Snapshot) -> (HashKv, u64, u64) {
+    let store = snapshot.image.store();
+    (store.hash_kv(Revision(0)).unwrap().0, store.key_count(), store.size_in_use_in_bytes())
+}
+
+#[test]
+fn a_compaction_is_finished_wherever_it_was_interrupted() {
+    let finished = database(&[put("a", 6, 2, 3), compaction(setting::FINISHED_COMPACTION, 6)]);
+    let expected = summary(&import(&finished, 0).unwrap());
+    let meta = [compaction(setting::FINISHED_COMPACTION, 2), compaction(setting::SCHEDULED_COMPACTION, 6)];
+    for deleted in 0..5 {
+        let snapshot = import(&database(&[&history()[deleted..], &meta].concat()), 0).unwrap();
+        assert_eq!(summary(&snapshot), expected, "{deleted} rows deleted");
+    }
+}
+
+#[test]
+fn the_revision_survives_the_compaction_of_every_record() {
+    let file = database(&[compaction(setting::SCHEDULED_COMPACTION, 50)]);
+    assert_eq!(import(&file, 0).unwrap().image.store().revision(), Revision(50));
+    assert_eq!(import(&file, 10).unwrap().image.store().revision(), Revision(60));
+}
+
+#[test]
+fn repeated_bumps_survive_a_round_trip() {
+    let mut file = database(&[history(), vec![lease(1), lease(-1)]].concat());
+    for revision in [106, 206, 306].map(Revision) {
+        let bumped = import(&file, 100).unwrap();
+        let expected @ (hash, keys, _) = summary(&bumped);
+        assert_eq!((hash.hash_revision, hash.compact_revision, keys), (revision, revision, 1));
+        file = export(bumped);
+        assert_eq!(summary(&import(&file, 0).unwrap()), expected);
+    }
+    assert!(matches!(import(&file, i64::MAX as u64), Err(Error::BumpTooLarge { .. })));
+}
+
+#[test]
+fn the_fingerprint_covers_only_restored_state() {
+    let fingerprint =
+        |extra: &[Row]| import(&database(&[&history(), extra].concat()), 0).unwrap().fingerprint;
+    assert_eq!(
+        fingerprint(&[(bucket::META, setting::CONSISTENT_INDEX.into(), vec![1; 8])]),
+        fingerprint(&[])
+    );
+    for row in [
+        delete("a", 7),
+        lease(7),
+        compaction(setting::SCHEDULED_COMPACTION, 2),
+        (bucket::AUTH, setting::AUTH_ENABLED.into(), vec![1]),
+        (bucket::ALARM, vec![8, 1, 16, 1], Vec::new()),
+    ] {
+        assert_ne!(fingerprint(std::slice::from_ref(&row)), fingerprint(&[]), "{row:?}");
+    }
+}
+
+#[test]
+fn invalid_contents_are_rejected() {
+    for (row, expected) in [
+        (put("a", 7, 2, 9), "revision 7.0 does not continue"),
+        (delete("a", 6), "out of order"),
+        ((bucket::KEY, encode_revision(Revision(7), 0, false), Vec::new()), "has no key"),
+        ((bucket::KEY, b"short".into(), Vec::new()), "invalid row \"short\""),
+        ((bucket::AUTH, setting::AUTH_ENABLED.into(), vec![3]), "invalid row \"authEnabled\""),
+        ((bucket::META, setting::STORAGE_VERSION.into(), b"3.10.0".into()), "storage version \"3.10.0\""),
+    ] {
+        let error = import(&database(&[history(), vec![row]].concat()), 0).err().unwrap().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_flipped_bit_is_rejected_or_gives_a_usable_state() {
+    let mut file =
+        database(&[history(), vec![lease(7), compaction(setting::FINISHED_COMPACTION, 4)]].concat());
+    let offsets: Vec<usize> = (0..file.len()).filter(|offset| file[*offset] != 0).collect();
+    for (offset, bit) in offsets.into_iter().flat_map(|offset| [(offset, 1), (offset, 0x80)]) {
+        file[offset] ^= bit;
+        if let Ok(snapshot) = import(&file, 0) {
+            let expected = summary(&snapshot);
+            assert_eq!(summary(&import(&export(snapshot), 0).unwrap()), expected, "offset {offset}");
+        }
+        file[offset] ^= bit;
+    }
+}
+
+#[test]
+fn progress_rises_to_the_file_size() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let bytes = export(import(&database(&history()), 0).unwrap());
+    std::fs::write(&file, &bytes).unwrap();
+    verify(file.path(), &|_, _| {}).unwrap();
+    let reports = Mutex::new(Vec::new());
+    status(file.path(), &|done, total| reports.lock().unwrap().push((done, total))).unwrap();
+    let (reports, size) = (reports.into_inner().unwrap(), bytes.len() as u64);
+    assert!(reports.len() > 2 && reports.is_sorted() && reports.ends_with(&[(size, size)]), "{reports:?}");
+}
