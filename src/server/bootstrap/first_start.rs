@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_client::{Timeouts, Tls, User};
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::flags::{HostUrl, Scheme, TLS_LATER};
+use kvorum_core::flags::{HostUrl, Scheme};
 use kvorum_core::recovery::Token;
 
 use super::identity::Nonce;
@@ -122,47 +122,56 @@ impl FirstStart {
         let Source::Listed(text) = &self.source else {
             return Err("initial cluster unset and no discovery URL found".to_owned());
         };
-        let cluster = InitialCluster::parse(text)
-            .map_err(|problem| format!("error setting up initial cluster: {problem}"))?;
-        if let Some(url) = cluster.urls().find(|url| url.scheme() != Scheme::Http) {
-            return Err(format!("--initial-cluster {url} is refused: {TLS_LATER}"));
-        }
-        if cluster.urls_of(&self.name).is_none() {
-            let name = &self.name;
-            return Err(format!("couldn't find local name {name:?} in the initial cluster configuration"));
-        }
-        if cluster.has_duplicate_url() {
-            return Err(format!("initial cluster {cluster} has duplicate url"));
-        }
-        Ok(cluster)
+        parse_initial_cluster(text, &self.name)
     }
 
     /// etcd's text when the own URLs in `--initial-cluster` are not those of `--initial-advertise-peer-urls`;
     /// `resolution` is what comparing their addresses said. None: they are the same texts.
     pub fn own_urls_differ(&self, cluster: &InitialCluster, resolution: &str) -> Option<String> {
-        let listed = cluster.urls_of(&self.name).unwrap_or_default();
-        let advertised = &self.advertise_peer;
-        let joined = |urls: &[&HostUrl]| urls.iter().map(|url| url.as_str()).collect::<Vec<_>>().join(",");
-        let named = |urls: &[&HostUrl]| {
-            urls.iter().map(|url| format!("{}={url}", self.name)).collect::<Vec<_>>().join(",")
-        };
-        let all: Vec<&HostUrl> = advertised.iter().collect();
-        let not_advertised: Vec<&HostUrl> = listed.iter().filter(|url| !advertised.contains(url)).collect();
-        if !not_advertised.is_empty() {
-            return Some(format!(
-                "--initial-cluster has {} but missing from --initial-advertise-peer-urls={} ({resolution})",
-                named(&not_advertised),
-                joined(&all),
-            ));
-        }
-        let not_listed: Vec<&HostUrl> = advertised.iter().filter(|url| !listed.contains(url)).collect();
-        if !not_listed.is_empty() {
-            return Some(format!(
-                "--initial-advertise-peer-urls has {} but missing from --initial-cluster={}",
-                joined(&not_listed),
-                named(&all),
-            ));
-        }
-        None
+        describe_url_mismatch(&self.name, &self.advertise_peer, cluster, resolution)
     }
+}
+
+/// Parses `--initial-cluster` and checks that it lists `name`. The errors are etcd's.
+pub(super) fn parse_initial_cluster(text: &str, name: &str) -> Result<InitialCluster, String> {
+    let cluster = InitialCluster::parse(text)
+        .map_err(|problem| format!("error setting up initial cluster: {problem}"))?;
+    if cluster.urls_of(name).is_none() {
+        return Err(format!("couldn't find local name {name:?} in the initial cluster configuration"));
+    }
+    if cluster.has_duplicate_url() {
+        return Err(format!("initial cluster {cluster} has duplicate url"));
+    }
+    Ok(cluster)
+}
+
+/// See [`FirstStart::own_urls_differ`].
+pub(super) fn describe_url_mismatch(
+    name: &str,
+    advertised: &[HostUrl],
+    cluster: &InitialCluster,
+    resolution: &str,
+) -> Option<String> {
+    let listed = cluster.urls_of(name).unwrap_or_default();
+    let joined = |urls: &[&HostUrl]| urls.iter().map(|url| url.as_str()).collect::<Vec<_>>().join(",");
+    let named =
+        |urls: &[&HostUrl]| urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",");
+    let all: Vec<&HostUrl> = advertised.iter().collect();
+    let not_advertised: Vec<&HostUrl> = listed.iter().filter(|url| !advertised.contains(url)).collect();
+    if !not_advertised.is_empty() {
+        return Some(format!(
+            "--initial-cluster has {} but missing from --initial-advertise-peer-urls={} ({resolution})",
+            named(&not_advertised),
+            joined(&all),
+        ));
+    }
+    let not_listed: Vec<&HostUrl> = advertised.iter().filter(|url| !listed.contains(url)).collect();
+    if !not_listed.is_empty() {
+        return Some(format!(
+            "--initial-advertise-peer-urls has {} but missing from --initial-cluster={}",
+            joined(&not_listed),
+            named(&all),
+        ));
+    }
+    None
 }

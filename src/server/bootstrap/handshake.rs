@@ -25,6 +25,7 @@ use kvorum_core::types::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::identity::{Document, Formation, Nonce, Plan, Planned, Seen, Stage, hex};
+use super::restore::{self, snapshot_of};
 
 /// What a member tells another of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,12 +48,31 @@ pub(super) struct Hello {
     pub epoch: Epoch,
 }
 
+impl Hello {
+    /// Returns a handshake without peer URLs, which only [`Purpose::Found`] needs.
+    pub(super) fn new(mine: &Document, to: MemberId, purpose: Purpose) -> Hello {
+        let (name, epoch) = (mine.name.clone(), mine.epoch.clone());
+        Hello {
+            cluster: mine.cluster,
+            from: mine.me,
+            nonce: mine.nonce,
+            name,
+            peer_urls: Vec::new(),
+            to,
+            purpose,
+            epoch,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Purpose {
     Found,
     /// The cluster's list holds me as never started.
     Join,
+    /// The sender was restored from the snapshot that its epoch names.
+    Restore,
 }
 
 /// What the other one answers.
@@ -142,11 +162,15 @@ pub(super) fn answer(mine: &Document, live: Option<&[Member]>, hello: &Hello) ->
         return (Answer::OtherMember { member: mine.me }, None);
     }
     match (&mine.stage, hello.purpose) {
+        (_, Purpose::Restore) => restore::quorum::respond(mine, live, hello),
+        (Stage::Restored { .. }, Purpose::Found) => (Answer::OtherEpoch { epoch: mine.epoch.clone() }, None),
         (Stage::Discovering { .. }, _) => {
             (not_ready("waiting for the discovery service to list all members"), None)
         }
         (Stage::Joining, _) => (not_ready("waiting to join a running cluster"), None),
-        (Stage::Founding { .. }, Purpose::Join) => (not_ready("its cluster is not bootstrapped yet"), None),
+        (Stage::Founding { .. } | Stage::Restored { .. }, Purpose::Join) => {
+            (not_ready("its cluster is not bootstrapped yet"), None)
+        }
         (Stage::Founding { plan }, Purpose::Found) if hello.cluster != mine.cluster => {
             (Answer::OtherPlan { plan: plan.to_string() }, None)
         }
@@ -203,7 +227,7 @@ fn may_replace(mine: &Document, plan: &Plan, from: MemberId) -> bool {
     !has_met_all(mine, plan) || late < plan.members.len() / 2 + 1
 }
 
-fn note(mine: &Document, hello: &Hello) -> Document {
+pub(super) fn note(mine: &Document, hello: &Hello) -> Document {
     let mut document = mine.clone();
     document.seen.push(Seen::first(hello.from, hello.nonce, &hello.name));
     document
@@ -257,6 +281,14 @@ fn answer_from_cluster(
     match live.iter().find(same_urls) {
         Some(member) if !member.has_started() && mine.seen(member.id).is_none() => {
             Answer::Invited { cluster: mine.cluster, member: member.id, epoch: mine.epoch.clone() }
+        }
+        // This initial member has never run, so it can still be restored.
+        Some(member)
+            if snapshot_of(&mine.epoch).is_some()
+                && member.client_urls.is_empty()
+                && mine.seen(member.id).is_none() =>
+        {
+            Answer::OtherEpoch { epoch: mine.epoch.clone() }
         }
         Some(_) => Answer::SeenBefore { formed: true },
         None => Answer::NotListed { cluster: mine.cluster },
@@ -345,7 +377,7 @@ fn same_name(mine: &Document, plan: &Plan, heard: &BTreeMap<MemberId, Heard>) ->
 
 /// What a peer's word holds against going on, and whether it forbids it; None: the peer is ready.
 /// `everybody` must have met everybody; empty for one who joins.
-fn objection(
+pub(super) fn objection(
     mine: &Document,
     peer: MemberId,
     heard: Option<&Heard>,
@@ -379,6 +411,9 @@ fn objection(
         }
         Answer::NotListed { cluster } => {
             (format!("belongs to cluster {cluster}, which does not list this member"), true)
+        }
+        Answer::OtherEpoch { epoch } if snapshot_of(epoch).is_some() && mine.stage != Stage::Joining => {
+            ("restored from a snapshot; restore this member from the same file".to_owned(), true)
         }
         Answer::OtherEpoch { epoch } => {
             let text = "the cluster is in recovery epoch";

@@ -106,6 +106,8 @@ pub(super) enum Stage {
     Founding { plan: Plan },
     /// Listed by a running cluster, not yet noted by enough of its members.
     Joining,
+    /// Restored from a snapshot, and waiting for a majority of these initial members.
+    Restored { members: Vec<Member> },
     /// Belongs to the cluster.
     Member { founders: Option<Vec<Member>> },
 }
@@ -117,6 +119,7 @@ impl Stage {
             Stage::Discovering { .. } => "discovering",
             Stage::Founding { .. } => "founding",
             Stage::Joining => "joining",
+            Stage::Restored { .. } => "restored",
             Stage::Member { .. } => "member",
         }
     }
@@ -230,7 +233,13 @@ impl Document {
         Document { epoch, ..Document::unstarted(Stage::Joining, cluster, me, name, nonce) }
     }
 
-    fn unstarted(stage: Stage, cluster: ClusterId, me: MemberId, name: String, nonce: Nonce) -> Document {
+    pub(super) fn unstarted(
+        stage: Stage,
+        cluster: ClusterId,
+        me: MemberId,
+        name: String,
+        nonce: Nonce,
+    ) -> Document {
         let (epoch, seen) = (Epoch::default(), Vec::new());
         Document {
             me,
@@ -282,7 +291,9 @@ impl Document {
                 let (epoch, founders) = (self.epoch.clone(), founders.clone());
                 Some(Identity { me: self.me, cluster: self.cluster, epoch, founders })
             }
-            Stage::Discovering { .. } | Stage::Founding { .. } | Stage::Joining => None,
+            Stage::Discovering { .. } | Stage::Founding { .. } | Stage::Joining | Stage::Restored { .. } => {
+                None
+            }
         }
     }
 

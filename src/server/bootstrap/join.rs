@@ -276,16 +276,7 @@ async fn try_register(
     let Some(mine) = local.document() else { return Ok(None) };
     let others: Vec<&Member> = running.members.iter().filter(|member| member.id != mine.me).collect();
     let ask = |member: &&Member| {
-        let hello = Hello {
-            cluster: mine.cluster,
-            from: mine.me,
-            nonce: mine.nonce,
-            name: mine.name.clone(),
-            peer_urls: Vec::new(),
-            to: member.id,
-            purpose: Purpose::Join,
-            epoch: mine.epoch.clone(),
-        };
+        let hello = Hello::new(&mine, member.id, Purpose::Join);
         let urls = member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()).collect();
         let peer = Planned { id: member.id, peer_urls: urls };
         let local = local.clone();

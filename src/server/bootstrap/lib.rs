@@ -6,6 +6,7 @@
 //!
 //! An empty data directory never creates a second cluster, and a member ID that has started once never starts
 //! again without its data. `handshake` explains why. After quorum loss, `recover` forces a new cluster.
+//! `restore` creates one from a snapshot.
 
 mod start_action;
 pub mod discovery;
@@ -24,6 +25,7 @@ mod offline;
 mod peer_http;
 mod recover;
 mod report;
+mod restore;
 mod source;
 mod routes;
 mod local_member;
@@ -39,6 +41,7 @@ use axum::Router;
 use error::StartError;
 pub use error::{DiskError, Error};
 pub use first_start::{ClusterState, FirstStart, Recover, Source, SrvSource};
+use identity::Document;
 pub use identity::Identity;
 pub use initial_cluster::InitialCluster;
 use initial_members::InitialMembers;
@@ -48,10 +51,13 @@ use new_cluster::BootstrapOutcome;
 pub use offline::{Offline, OfflineError};
 use recover::Copies;
 pub use report::Standing;
+#[doc(hidden)]
+pub use restore::{RestoreError, RestoreOptions, RestoredMember, open_data_dir, restore};
 use start_action::{StartAction, choose_action};
 
 use kvorum_client::{MemberState, Names, ServerState};
 use kvorum_core::feature::MemberLevels;
+use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use kvorum_raft::FeatureLevels;
 use kvorum_storage::DataDir;
@@ -72,7 +78,19 @@ pub struct Founding {
 impl Founding {
     /// Reads the member's identity file. The routes can be served from then on.
     pub fn new(first: FirstStart, data: &DataDir, names: Names) -> Result<Founding, Error> {
-        let local = LocalMember::open(data, names)?.with_flags(&first);
+        Self::with_peer_tls(first, data, names, kvorum_tls::Connector::default())
+    }
+
+    /// Like [`Founding::new`], but connects to `https` and `unixs` peers with `tls`.
+    #[doc(hidden)]
+    pub fn with_peer_tls(
+        first: FirstStart,
+        data: &DataDir,
+        names: Names,
+        tls: kvorum_tls::Connector,
+    ) -> Result<Founding, Error> {
+        let mut local = LocalMember::open(data, names)?.with_flags(&first);
+        local.http.set_tls(tls);
         Ok(Founding { local: Arc::new(local), first, refusal_code: Mutex::default() })
     }
 
@@ -112,13 +130,17 @@ impl Founding {
                 self.remove_expired_backup().await;
             }
             StartAction::Quarantine(reason) => self.stay_out(&reason).await,
-            StartAction::Bootstrap | StartAction::Finish { .. } | StartAction::Join(_)
+            StartAction::Bootstrap
+            | StartAction::Finish { .. }
+            | StartAction::Join(_)
+            | StartAction::Restore { .. }
                 if matches!(self.first.recover, Recover::With(_)) =>
             {
                 let reason = "--kvorum-recover is set, but no member has started on this data directory; \
                               check --data-dir or remove the flag";
                 self.refuse(ReasonCode::InvalidConfiguration, reason).await;
             }
+            StartAction::Restore { document, members } => self.start_restored(&document, &members).await?,
             StartAction::Bootstrap => {
                 let mut initial = source::resolve(&self.local, &self.first).await?;
                 let founded = loop {
@@ -147,6 +169,8 @@ impl Founding {
                 join::join(&self.local, &initial, resume).await?;
             }
         }
+        // An earlier round may have reported state `safe`, in which the member refuses its peers' handshakes.
+        self.local.set_report(ServerState::Starting, "the member is starting", Vec::new());
         let settled = self.local.document().and_then(|document| document.identity());
         settled.ok_or_else(|| {
             StartError::Refused(
@@ -154,6 +178,19 @@ impl Founding {
                 "bootstrap finished without a member identity".to_owned(),
             )
         })
+    }
+
+    /// The first start after a snapshot restore. With `--force-new-cluster`, the member does not wait for its peers.
+    async fn start_restored(&self, document: &Document, members: &[Member]) -> Result<(), StartError> {
+        if let Some(reason) = self.first.is_of_another(&document.name) {
+            self.stay_out(&reason).await;
+        }
+        self.local.create_imported_log()?;
+        if self.first.recover != Recover::Forced {
+            restore::quorum::wait_for_majority(&self.local, document, members).await;
+        }
+        new_cluster::settle(&self.local)?;
+        self.recover().await
     }
 
     async fn enter(&self, founded: BootstrapOutcome, initial: &InitialMembers) -> Result<(), StartError> {

@@ -34,6 +34,9 @@ const STATE_WITHIN: Duration = Duration::from_secs(1);
 /// Serves a member's state without querying its peers.
 pub(super) const OWN_STATE_PATH: &str = "/kvorum/founding/state";
 
+/// The file in the WAL directory that names its member.
+pub(super) const OWNER_FILE: &str = "owner.json";
+
 /// Callbacks into the running server, which this crate cannot depend on.
 pub struct Running {
     pub standing: Box<dyn Fn() -> Standing + Send + Sync>,
@@ -94,7 +97,7 @@ impl LocalMember {
         Ok(LocalMember {
             data: data.root().to_owned(),
             identity_path,
-            owner_path: data.wal().join("owner.json"),
+            owner_path: data.wal().join(OWNER_FILE),
             wal: data.wal().to_owned(),
             snap: data.snap(),
             newer: needs.map(NewerData::readable_since).map(OnceLock::from).unwrap_or_default(),
@@ -192,7 +195,10 @@ impl LocalMember {
         let mut document = self.document.lock();
         let (result, new) = change(document.as_ref());
         if let Some(new) = new {
-            let comes_in = new.has_started() && !document.as_ref().is_some_and(Document::has_started);
+            // On existing data, `--force-new-cluster` still has to be carried out.
+            let has_data =
+                |old: &Document| matches!(old.stage, Stage::Member { .. } | Stage::Restored { .. });
+            let comes_in = new.has_started() && !document.as_ref().is_some_and(has_data);
             // The caller's copy may predate a raise of the feature level.
             let stored = document.as_ref().map(|document| document.readable_since).unwrap_or_default();
             let new = Document {
@@ -329,6 +335,7 @@ impl LocalMember {
             StartAction::Start(_)
             | StartAction::Bootstrap
             | StartAction::Finish { .. }
+            | StartAction::Restore { .. }
             | StartAction::Join(_) => None,
         }
     }
@@ -339,6 +346,11 @@ impl LocalMember {
         let is_unfinished = self.document().is_some_and(|document| document.recovery.is_some());
         let keeps_older = is_unfinished || !self.on_disk.read().is_whole();
         Original { data: &self.data, wal: &self.wal, keeps_older }
+    }
+
+    /// Creates the WAL of a restored member.
+    pub(super) fn create_imported_log(&self) -> Result<(), DiskError> {
+        raft::create_imported_log(&self.wal).map_err(|source| DiskError::new(&self.wal, source))
     }
 
     /// Rewrites the WAL for a single-member cluster.

@@ -143,7 +143,7 @@ fn form(local: &LocalMember, judged: &Document, formation: &Formation) -> Result
     Ok(formed)
 }
 
-/// Durably makes a joining member part of its cluster.
+/// Durably makes a joining or restored member part of its cluster.
 pub(super) fn settle(local: &LocalMember) -> Result<(), StartError> {
     if let Some(document) = local.document() {
         local.own_log(document.owner())?;
@@ -163,16 +163,7 @@ async fn round(
     let own_urls: Vec<String> =
         own_urls.into_iter().flat_map(|member| &member.peer_urls).map(ToString::to_string).collect();
     let ask = |peer: &Planned| {
-        let hello = Hello {
-            cluster: mine.cluster,
-            from: me,
-            nonce: mine.nonce,
-            name: mine.name.clone(),
-            peer_urls: own_urls.clone(),
-            to: peer.id,
-            purpose: Purpose::Found,
-            epoch: mine.epoch.clone(),
-        };
+        let hello = Hello { peer_urls: own_urls.clone(), ..Hello::new(&mine, peer.id, Purpose::Found) };
         let (local, peer) = (local.clone(), peer.clone());
         async move { (peer.id, say_hello(&local, &peer, &hello).await) }
     };

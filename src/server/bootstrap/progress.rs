@@ -40,6 +40,18 @@ impl ProgressLog {
         self.log(local, ServerState::Safe);
     }
 
+    /// Reports a refusal that a change on the peers can still lift.
+    pub(super) fn report_refused(
+        &mut self,
+        local: &LocalMember,
+        code: ReasonCode,
+        reason: &str,
+        peers: Vec<Waiting>,
+    ) {
+        local.set_failed(ServerState::Refused, code, reason, peers);
+        self.log(local, ServerState::Refused);
+    }
+
     fn log(&mut self, local: &LocalMember, state: ServerState) {
         let summary = local.own_report().summary();
         let quiet = state == ServerState::Starting && self.since.elapsed() < QUIET;

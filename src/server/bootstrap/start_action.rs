@@ -1,5 +1,6 @@
 //! Decides what a starting member does, from its identity files and `--initial-cluster-state`. Does no I/O.
 
+use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
 
 use super::first_start::ClusterState;
@@ -16,6 +17,8 @@ pub(super) enum StartAction {
     Finish { me: MemberId, plan: Plan },
     /// Join, going on where an earlier start left off, or from an empty disk (None).
     Join(Option<Document>),
+    /// Start for the first time after a snapshot restore; the flags are ignored.
+    Restore { document: Document, members: Vec<Member> },
     /// Do not start: files are missing or belong to different members.
     Quarantine(String),
 }
@@ -50,7 +53,7 @@ pub(super) fn choose_action(
                     document.me
                 )),
             },
-            None => resume(document, state),
+            None => resume(document, owner, state),
         },
         (None, None) => match state {
             ClusterState::New => StartAction::Bootstrap,
@@ -60,8 +63,16 @@ pub(super) fn choose_action(
 }
 
 /// Nothing has started on this disk.
-fn resume(document: &Document, state: ClusterState) -> StartAction {
+fn resume(document: &Document, owner: Option<&Owner>, state: ClusterState) -> StartAction {
     match (&document.stage, state) {
+        (Stage::Restored { .. }, _) if owner.is_some_and(|owner| *owner != document.owner()) => {
+            let reason = "the data directory was restored from a snapshot, but the WAL is from before the restore; \
+                          use an empty --wal-dir";
+            StartAction::Quarantine(reason.to_owned())
+        }
+        (Stage::Restored { members }, _) => {
+            StartAction::Restore { document: document.clone(), members: members.clone() }
+        }
         (Stage::Discovering { .. } | Stage::Founding { .. }, ClusterState::New) => StartAction::Bootstrap,
         // Nobody has met this disk, so no cluster was formed with it.
         (Stage::Discovering { .. }, ClusterState::Existing) => StartAction::Join(None),
@@ -146,7 +157,9 @@ mod tests {
     fn parts_of_a_disk_are_no_disk() {
         let member = founding("t").settled(None);
         let other = Owner { member: MemberId(9), nonce: Nonce(9) };
+        let restored = Document { stage: Stage::Restored { members: Vec::new() }, ..member.clone() };
         for (document, owner, part) in [
+            (Some(&restored), Some(&other), "the WAL is from before the restore"),
             (None, Some(&other), "the data directory was lost"),
             (Some(&member), None, "its WAL is missing"),
             (Some(&member), Some(&other), "but the WAL belongs to member 9"),

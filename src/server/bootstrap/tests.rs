@@ -207,6 +207,17 @@ async fn an_added_member_finds_its_place_by_its_urls() {
 }
 
 #[tokio::test]
+async fn a_member_that_was_rejected_earlier_accepts_handshakes_once_it_has_bootstrapped() {
+    let machines = machines(1);
+    let program = machines[0].start().await;
+    let local = &program.founding.local;
+    local.set_failed(ServerState::Safe, ReasonCode::DataLost, "rejected by the old cluster", Vec::new());
+    let me = program.identity().await.me;
+    let hello = handshake::Hello::new(&local.document().unwrap(), MemberId(1), handshake::Purpose::Found);
+    assert_eq!(local.answer(&hello).unwrap(), handshake::Answer::OtherMember { member: me });
+}
+
+#[tokio::test]
 async fn flags_that_do_not_fit_the_cluster_are_refused_in_etcds_words() {
     let mut machines = machines(2);
     let Source::Listed(both) = machines[0].first.source.clone() else { panic!("they are listed") };

@@ -2,9 +2,12 @@
 
 use std::fs::{self, TryLockError};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use super::etcd_files;
 use super::fs::{Disk, Fs};
+use super::staging::Staging;
 
 /// A data folder held by this process; the lock goes with the value.
 #[derive(Debug)]
@@ -19,12 +22,14 @@ pub enum OpenError {
     #[error("data-dir {folder}: locked by another process; stop that process or use another --data-dir")]
     Held { folder: PathBuf },
     #[error(
-        "data-dir {folder}: contains etcd data ({found}), which Kvorum cannot read. Use an empty directory \
-         and copy the keys with etcdctl make-mirror (docs/compatibility.md)"
+        "data-dir {folder}: contains etcd data ({found}). Run etcdctl snapshot save against etcd, and \
+         restore that file into an empty directory with kvorumctl snapshot restore (docs/snapshots.md)"
     )]
     Foreign { folder: PathBuf, found: String },
     #[error("data-dir {folder}: {source}")]
     Io { folder: PathBuf, source: io::Error },
+    #[error("data-dir {folder}: cannot import etcd data: {reason}")]
+    Import { folder: PathBuf, reason: String },
 }
 
 impl DataDir {
@@ -32,12 +37,13 @@ impl DataDir {
     pub fn open(root: &Path, wal_dir: Option<&Path>) -> Result<Self, OpenError> {
         let io_error = |source| OpenError::Io { folder: root.to_owned(), source };
         let member = root.join("member");
-        let wal = wal_dir.map_or_else(|| member.join("wal"), Path::to_owned);
+        let wal = wal_path(root, wal_dir);
+        Staging::resume(root, wal_dir).map_err(io_error)?;
+        refuse_foreign(root, &wal)?;
         let disk = Disk::default();
         for folder in [&member.join("snap"), &wal] {
             disk.create_folder(folder).map_err(io_error)?;
         }
-        refuse_foreign(root, &member, &wal)?;
         let lock = fs::OpenOptions::new()
             .create(true)
             .truncate(false)
@@ -54,6 +60,21 @@ impl DataDir {
             Err(TryLockError::WouldBlock) => Err(OpenError::Held { folder: root.to_owned() }),
             Err(TryLockError::Error(source)) => Err(io_error(source)),
         }
+    }
+
+    /// Returns etcd's warning if the mode of the directory is not 0700.
+    #[doc(hidden)]
+    pub fn permission_warning(&self) -> Option<String> {
+        let mode = fs::metadata(&self.root).ok()?.permissions().mode() & 0o777;
+        let letter = |(bit, letter): (usize, char)| if mode & (0o400 >> bit) == 0 { '-' } else { letter };
+        let letters: String = "rwxrwxrwx".char_indices().map(letter).collect();
+        (mode != 0o700).then(|| {
+            format!(
+                "directory {:?} exist, but the permission is \"d{letters}\". The recommended permission is \
+                 \"-rwx------\" to prevent possible unprivileged access to the data",
+                self.root
+            )
+        })
     }
 
     pub fn root(&self) -> &Path {
@@ -81,6 +102,10 @@ impl DataDir {
     }
 }
 
+pub(super) fn wal_path(root: &Path, wal_dir: Option<&Path>) -> PathBuf {
+    wal_dir.map_or_else(|| root.join("member/wal"), Path::to_owned)
+}
+
 /// etcd would find none of its own files here and overwrite the WAL directory. It exits first if its data
 /// directory contains both `member` and `proxy`.
 fn guard_against_etcd(root: &Path) -> io::Result<()> {
@@ -94,15 +119,14 @@ fn guard_against_etcd(root: &Path) -> io::Result<()> {
 
 /// A folder with etcd's own files in it must not be mistaken for an empty one: the member would
 /// come up without its data.
-fn refuse_foreign(root: &Path, member: &Path, wal: &Path) -> Result<(), OpenError> {
+fn refuse_foreign(root: &Path, wal: &Path) -> Result<(), OpenError> {
     let foreign = |found: &str| OpenError::Foreign { folder: root.to_owned(), found: found.to_owned() };
-    if member.join("snap/db").exists() {
-        return Err(foreign("member/snap/db"));
+    if root.join(etcd_files::DATABASE).exists() {
+        return Err(foreign(etcd_files::DATABASE));
     }
-    // etcd names its segments SEQUENCE-INDEX.wal, ours end in .log.
     let names =
-        Disk::default().list(wal).map_err(|source| OpenError::Io { folder: wal.to_owned(), source })?;
-    match names.iter().find(|name| name.ends_with(".wal")) {
+        etcd_files::segment_names(wal).map_err(|source| OpenError::Io { folder: wal.to_owned(), source })?;
+    match names.first() {
         Some(name) => Err(foreign(name)),
         None => Ok(()),
     }
@@ -111,6 +135,15 @@ fn refuse_foreign(root: &Path, member: &Path, wal: &Path) -> Result<(), OpenErro
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_directory_is_private_and_a_wider_mode_is_reported() {
+        let parent = tempfile::tempdir().unwrap();
+        let data = DataDir::open(&parent.path().join("data"), None).unwrap();
+        assert_eq!(data.permission_warning(), None);
+        fs::set_permissions(data.root(), fs::Permissions::from_mode(0o750)).unwrap();
+        assert!(data.permission_warning().unwrap().contains("the permission is \"drwxr-x---\""));
+    }
 
     #[test]
     fn the_second_holder_is_refused_until_the_first_lets_go() {

@@ -6,6 +6,8 @@
 //! DATA-DIR/member/identity.json      who this member is (written by `bootstrap`)
 //! DATA-DIR/member/wal/               segments of the log (or --wal-dir)
 //! DATA-DIR/member/snap/              checkpoints of the replicated state
+//! DATA-DIR/member.restoring/         a snapshot restore in progress
+//! DATA-DIR/etcd-original/            etcd's files, after the directory was converted
 //! DATA-DIR/before-PLAN/              all of that as it was before the cluster was begun anew on it
 //! ```
 //!
@@ -17,10 +19,12 @@ pub mod checkpoint;
 mod copy;
 mod data_dir;
 mod document;
+mod etcd_files;
 pub mod fs;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
 pub mod fs_forgetful;
+mod staging;
 mod version;
 pub mod wal;
 
@@ -28,4 +32,8 @@ pub use checkpoint::Checkpoints;
 pub use copy::Original;
 pub use data_dir::{DataDir, OpenError};
 pub use document::{read_json, write_json_durably};
+#[doc(hidden)]
+pub use etcd_files::EtcdFiles;
+#[doc(hidden)]
+pub use staging::Staging;
 pub use version::UnsupportedVersion;

@@ -36,6 +36,8 @@ pub enum ReasonCode {
     /// The peers reject this empty data directory: the member has started before on another one, or the cluster
     /// does not list it.
     DataLost,
+    /// The initial members were not restored from the same snapshot.
+    SnapshotMismatch,
 
     /// The member to remove or promote does not exist.
     MemberNotFound,

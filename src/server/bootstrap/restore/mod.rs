@@ -1,0 +1,142 @@
+//! Creates a member of a new cluster from an etcd snapshot.
+//!
+//! [`restore`] reads a snapshot file, and `etcd_dir` converts a data directory of etcd. Both write a checkpoint and
+//! an identity in stage `restored`. At the first start, `quorum` waits for a majority with the same data.
+//!
+//! Member and cluster IDs depend only on the flags, so the old cluster may have the same ones. The snapshot's
+//! fingerprint is therefore part of the epoch, which every peer connection checks.
+
+mod etcd_dir;
+pub(super) mod quorum;
+
+use std::io;
+use std::path::PathBuf;
+
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId, Revision};
+use kvorum_snapshot::{Checksum, FileError, Progress, Snapshot};
+use kvorum_state::apply::Image;
+use kvorum_storage::{Staging, write_json_durably};
+
+pub use etcd_dir::open_data_dir;
+
+use crate::first_start::{describe_url_mismatch, parse_initial_cluster};
+use crate::identity::{Document, Nonce, Stage};
+use crate::ids;
+
+const EPOCH_PREFIX: &str = "snapshot";
+
+/// The argument and flags of `etcdutl snapshot restore`.
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    pub snapshot: PathBuf,
+    pub data_dir: PathBuf,
+    /// Must be empty or missing. The server creates the WAL at its first start.
+    pub wal_dir: Option<PathBuf>,
+    pub name: String,
+    pub initial_cluster: String,
+    pub initial_cluster_token: String,
+    /// Comma-separated.
+    pub initial_advertise_peer_urls: String,
+    pub skip_hash_check: bool,
+    pub bump_revision: u64,
+    pub mark_compacted: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct RestoredMember {
+    pub member: MemberId,
+    pub cluster: ClusterId,
+    pub revision: Revision,
+    /// All initial members in order of ID, including this one.
+    pub peers: Vec<Member>,
+}
+
+/// The texts are etcdutl's if it has one.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error("--mark-compacted required if --revision-bump > 0")]
+    BumpFlags,
+    #[error("{0}")]
+    InvalidMembers(String),
+    #[error("data-dir {0:?} not empty or could not be read")]
+    DataDirNotEmpty(PathBuf),
+    #[error("wal-dir {0:?} exists")]
+    WalDirExists(PathBuf),
+    #[error(transparent)]
+    Snapshot(#[from] FileError),
+    #[error("cannot write data-dir {0:?}: {1}")]
+    Write(PathBuf, io::Error),
+}
+
+/// Creates a data directory from a snapshot file. Writes nothing until the whole file is validated. Blocks.
+pub fn restore(options: &RestoreOptions, progress: Progress<'_>) -> Result<RestoredMember, RestoreError> {
+    if options.mark_compacted != (options.bump_revision > 0) {
+        return Err(RestoreError::BumpFlags);
+    }
+    let (member, peers) = initial_members(options).map_err(RestoreError::InvalidMembers)?;
+    if !Staging::is_vacant(&options.data_dir) {
+        return Err(RestoreError::DataDirNotEmpty(options.data_dir.clone()));
+    }
+    if let Some(wal_dir) = options.wal_dir.clone().filter(|wal_dir| !Staging::is_vacant(wal_dir)) {
+        return Err(RestoreError::WalDirExists(wal_dir));
+    }
+    let checksum = if options.skip_hash_check { Checksum::Ignore } else { Checksum::Require };
+    let snapshot = kvorum_snapshot::load_file(&options.snapshot, checksum, options.bump_revision, progress)?;
+    let cluster = ids::cluster_id(peers.iter().map(|peer| peer.id));
+    let restored = RestoredMember { member, cluster, revision: snapshot.image.store().revision(), peers };
+    let write = || {
+        let staging = Staging::create(&options.data_dir)?;
+        write_member(&staging, snapshot, &restored)?;
+        staging.commit()
+    };
+    write().map_err(|error| RestoreError::Write(options.data_dir.clone(), error))?;
+    Ok(restored)
+}
+
+/// Returns this member's ID and all members, as etcdutl computes them.
+fn initial_members(options: &RestoreOptions) -> Result<(MemberId, Vec<Member>), String> {
+    let (name, token) = (&options.name, &options.initial_cluster_token);
+    let advertised = options.initial_advertise_peer_urls.split(',').map(HostUrl::parse);
+    let advertised = advertised.collect::<Result<Vec<_>, _>>()?;
+    let cluster = parse_initial_cluster(&options.initial_cluster, name)?;
+    if let Some(message) =
+        describe_url_mismatch(name, &advertised, &cluster, "use the same URLs in both flags")
+    {
+        return Err(message);
+    }
+    let to_member = |(id, name, urls): (MemberId, String, Vec<HostUrl>)| Member {
+        id,
+        name,
+        peer_urls: urls.iter().map(ToString::to_string).collect(),
+        ..Member::default()
+    };
+    let mut members: Vec<Member> = ids::founding_ids(&cluster, token).into_iter().map(to_member).collect();
+    members.sort_by_key(|member| member.id);
+    Ok((ids::member_id(cluster.urls_of(name).unwrap_or_default(), token), members))
+}
+
+fn write_member(staging: &Staging, snapshot: Snapshot, restored: &RestoredMember) -> io::Result<()> {
+    kvorum_raft::write_imported_checkpoint(&staging.snap(), snapshot.image, &restored.peers)?;
+    write_json_durably(&staging.identity(), &identity(restored, snapshot.fingerprint, Nonce(rand::random())))
+}
+
+fn identity(restored: &RestoredMember, fingerprint: u64, nonce: Nonce) -> Document {
+    let own = restored.peers.iter().find(|peer| peer.id == restored.member);
+    let name = own.map(|own| own.name.clone()).unwrap_or_default();
+    let plan =
+        format!("{EPOCH_PREFIX}{fingerprint:016x}").parse().expect("24 letters and digits are a plan ID");
+    let stage = Stage::Restored { members: restored.peers.clone() };
+    Document {
+        epoch: Epoch::default().next(plan),
+        readable_since: Image::FEATURE_LEVEL.first_release().expect("this release supports the level"),
+        ..Document::unstarted(stage, restored.cluster, restored.member, name, nonce)
+    }
+}
+
+/// Returns the fingerprint of the snapshot, if a restore began this epoch.
+pub(super) fn snapshot_of(epoch: &Epoch) -> Option<&str> {
+    epoch.plan()?.as_str().strip_prefix(EPOCH_PREFIX)
+}

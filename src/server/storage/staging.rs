@@ -1,0 +1,192 @@
+//! Replaces or creates a data directory's `member` directory, so that a crash never exposes a partial one.
+//!
+//! 1. The caller fills `member.restoring`, and writes `identity.json` last.
+//! 2. etcd's `member`, if there is one, moves to `etcd-original/member`.
+//! 3. etcd's segments in a separate WAL directory move to `etcd-original` in that directory.
+//! 4. `member.restoring` is renamed to `member`.
+//!
+//! After a crash before step 2, the import starts over. After a later one, [`Staging::resume`] finishes it.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::etcd_files::{lock, segment_names};
+use super::fs::{Disk, Fs};
+
+const STAGING: &str = "member.restoring";
+const ARCHIVE: &str = "etcd-original";
+
+/// A `member` directory under construction. Dropping it before a commit removes what it created.
+pub struct Staging {
+    root: PathBuf,
+    created_root: bool,
+    is_committed: bool,
+    _lock: File,
+}
+
+impl Staging {
+    /// Returns whether `root` is missing, empty or contains only an interrupted restore.
+    pub fn is_vacant(root: &Path) -> bool {
+        let is_ignored = |name: &String| name == STAGING || name == "lost+found";
+        Disk::default().list(root).is_ok_and(|names| names.iter().all(is_ignored))
+    }
+
+    /// Creates an empty staging directory in `root`, in place of any earlier one.
+    pub fn create(root: &Path) -> io::Result<Self> {
+        let created_root = !root.exists();
+        Disk::default().create_folder(root)?;
+        let staging = Self { root: root.to_owned(), created_root, is_committed: false, _lock: lock(root)? };
+        if root.join(STAGING).exists() {
+            fs::remove_dir_all(root.join(STAGING))?;
+        }
+        Disk::default().create_folder(&staging.snap())?;
+        Ok(staging)
+    }
+
+    pub fn snap(&self) -> PathBuf {
+        self.root.join(STAGING).join("snap")
+    }
+
+    pub fn identity(&self) -> PathBuf {
+        self.root.join(STAGING).join("identity.json")
+    }
+
+    /// Publishes the staged directory. Fails if a member has appeared in the meantime.
+    pub fn commit(mut self) -> io::Result<()> {
+        publish(&self.root)?;
+        self.is_committed = true;
+        Ok(())
+    }
+
+    /// Publishes the staged directory in place of etcd's files, and returns where those are now.
+    pub fn replace_etcd(mut self, wal_dir: Option<&Path>) -> io::Result<PathBuf> {
+        let archive = self.root.join(archive_name(count_archives(&self.root) + 1));
+        Disk::default().create_folder(&archive)?;
+        rename(&self.root.join("member"), &archive.join("member"))?;
+        self.is_committed = true;
+        Disk::default().sync_folder(&archive)?;
+        archive_wal(&self.root, wal_dir)?;
+        publish(&self.root).map(|()| archive)
+    }
+
+    /// Finishes an interrupted commit, if there is one. Fails if the staged directory is incomplete.
+    pub(super) fn resume(root: &Path, wal_dir: Option<&Path>) -> io::Result<()> {
+        if !root.join(STAGING).exists() || root.join("member").exists() {
+            return Ok(());
+        }
+        let _lock = lock(root)?;
+        if !root.join(STAGING).join("identity.json").exists() {
+            let message = "a snapshot restore was interrupted; run kvorumctl snapshot restore again";
+            return Err(io::Error::new(ErrorKind::InvalidData, message));
+        }
+        archive_wal(root, wal_dir)?;
+        publish(root)
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // If this fails, the next attempt removes the leftovers.
+        if !self.is_committed && fs::remove_dir_all(self.root.join(STAGING)).is_ok() && self.created_root {
+            let _ = fs::remove_dir(&self.root);
+        }
+    }
+}
+
+/// Each import into the same data directory gets its own archive.
+fn archive_name(number: usize) -> String {
+    if number == 1 { ARCHIVE.to_owned() } else { format!("{ARCHIVE}-{number}") }
+}
+
+fn count_archives(root: &Path) -> usize {
+    (1..).take_while(|number| root.join(archive_name(*number)).join("member").exists()).count()
+}
+
+/// The archive is inside the WAL directory, because that may be on another device.
+fn archive_wal(root: &Path, wal_dir: Option<&Path>) -> io::Result<()> {
+    let (Some(wal_dir), number @ 1..) = (wal_dir, count_archives(root)) else { return Ok(()) };
+    let (disk, archive) = (Disk::default(), wal_dir.join(archive_name(number)));
+    for name in segment_names(wal_dir)? {
+        disk.create_folder(&archive)?;
+        rename(&wal_dir.join(&name), &archive.join(&name))?;
+        disk.sync_folder(&archive)?;
+        disk.sync_folder(wal_dir)?;
+    }
+    Ok(())
+}
+
+fn publish(root: &Path) -> io::Result<()> {
+    rename(&root.join(STAGING), &root.join("member"))?;
+    Disk::default().sync_folder(root)
+}
+
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to).map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot move {} to {}: {error}", from.display(), to.display()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::DataDir;
+
+    fn write(path: PathBuf, text: &str) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    fn stage(root: &Path) -> Staging {
+        let staging = Staging::create(root).unwrap();
+        write(staging.identity(), "{}");
+        staging
+    }
+
+    #[test]
+    fn a_failed_restore_leaves_nothing() {
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("data");
+        let staging = stage(&root);
+        assert!(Staging::create(&root).is_err() && DataDir::open(&root, None).is_err());
+        drop(staging);
+        assert!(!root.exists());
+    }
+
+    #[test]
+    fn a_killed_restore_is_refused_by_the_server_and_can_be_repeated() {
+        let root = tempfile::tempdir().unwrap();
+        write(root.path().join(STAGING).join("snap/partial"), "");
+        assert!(DataDir::open(root.path(), None).unwrap_err().to_string().contains("was interrupted"));
+        assert!(Staging::is_vacant(root.path()));
+        stage(root.path()).commit().unwrap();
+        assert!(!DataDir::open(root.path(), None).unwrap().snap().join("partial").exists());
+    }
+
+    #[test]
+    fn an_interrupted_commit_is_resumed_and_keeps_earlier_archives() {
+        let (root, wal) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (root, wal) = (root.path(), wal.path());
+        write(root.join("etcd-original/member/snap/db"), "older");
+        write(root.join("member/snap/db"), "newer");
+        write(wal.join("0.wal"), "first");
+        write(wal.join("1.wal"), "second");
+        let obstacle = wal.join("etcd-original-2/1.wal");
+        fs::create_dir_all(&obstacle).unwrap();
+        stage(root).replace_etcd(Some(wal)).unwrap_err();
+        fs::remove_dir(obstacle).unwrap();
+
+        let data = DataDir::open(root, Some(wal)).unwrap();
+        let files = [
+            data.identity(),
+            root.join("etcd-original/member/snap/db"),
+            root.join("etcd-original-2/member/snap/db"),
+            wal.join("etcd-original-2/0.wal"),
+            wal.join("etcd-original-2/1.wal"),
+        ];
+        assert_eq!(
+            files.map(|file| fs::read_to_string(file).unwrap()),
+            ["{}", "older", "newer", "first", "second"]
+        );
+    }
+}

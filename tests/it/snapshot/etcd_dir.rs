@@ -1,0 +1,93 @@
+//! Starting the server on a data directory of etcd.
+
+use std::fs;
+
+use super::fixture::*;
+use crate::common::bench::Bench;
+use crate::common::member::Member;
+
+/// Runs Kvorum with the flags of `member`, and expects it to exit with an error.
+async fn refusal(member: &Member, extra: &str) -> Result<String, String> {
+    run(&format!("kvorum --data-dir={} {} {extra}", member.data_dir.display(), member.flags.join(" "))).await
+}
+
+async fn assert_refused_unchanged(member: &Member, extra: &str, expected: &[&str]) {
+    let before = checksums(&member.data_dir);
+    let result = refusal(member, extra).await;
+    expected.iter().for_each(|text| assert_fails(result.clone(), text));
+    assert_eq!(checksums(&member.data_dir), before);
+}
+
+async fn start_kvorum(bench: &Bench, member: &mut Member) {
+    member.program = bench.server.path.clone();
+    start(member).await;
+}
+
+#[test]
+fn a_directory_from_etcdutl_is_imported_once_and_its_files_are_kept() {
+    test(async |bench| {
+        let (mut member, wal) = (single(bench, "kvorum"), bench.folder().join("wal"));
+        let (root, wal_flag) = (member.data_dir.clone(), format!("--wal-dir={}", wal.display()));
+        restore("etcdutl", &small_snapshot(bench, "v").await, &member, &wal_flag).await.unwrap();
+        let originals = [&root, &wal].map(|directory| checksums(directory));
+        assert_refused_unchanged(&member, "", &["the WAL is missing"]).await;
+        member.flags.push(wal_flag);
+        assert_refused_unchanged(&member, "--kvorum-hold", &["forbids changes"]).await;
+        assert_refused_unchanged(&member, "--kvorum-max-feature-level=0", &["set it to 1"]).await;
+
+        // Leave a partial attempt behind, and make the next two fail before and after they move etcd's files.
+        fs::create_dir_all(root.join("member.restoring/snap")).unwrap();
+        fs::write(root.join("member.restoring/identity.json"), "{").unwrap();
+        let archives = [&root, &wal].map(|directory| directory.join("etcd-original"));
+        for obstacle in &archives {
+            fs::write(obstacle, "").unwrap();
+            assert_fails(refusal(&member, "").await, "cannot import etcd data");
+            fs::remove_file(obstacle).unwrap();
+        }
+        start(&mut member).await;
+        assert_eq!(etcdctl(&member, "put k w --prev-kv").await, "OK\nk\nv\n");
+        member.kill();
+
+        let database = root.join("member/snap/db");
+        fs::copy(archives[0].join("member/snap/db"), &database).unwrap();
+        assert_refused_unchanged(&member, "", &["belongs to a Kvorum member"]).await;
+        fs::remove_file(database).unwrap();
+        start(&mut member).await;
+        assert_eq!(etcdctl(&member, "get k").await, "k\nw\n");
+        assert_eq!(archives.map(|archive| checksums(&archive)), originals);
+    });
+}
+
+#[test]
+fn a_single_etcd_is_imported_only_if_its_database_has_every_write() {
+    test(async |bench| {
+        for server in ["etcd", "etcd-3.5"] {
+            let mut member = single(bench, server);
+            member.flags.push("--backend-batch-interval=1h".into());
+            start(&mut member).await;
+            assert_fails(refusal(&member, "").await, "locked by another process");
+            etcdctl(&member, "put k acknowledged").await;
+            let id = member.id().await;
+            member.kill();
+            let expected = ["the WAL may hold writes that the database lacks", "etcdctl snapshot save"];
+            assert_refused_unchanged(&member, "", &expected).await;
+
+            start(&mut member).await;
+            member.stop().await;
+            start_kvorum(bench, &mut member).await;
+            assert_eq!(etcdctl(&member, "get k").await, "k\nacknowledged\n");
+            assert_eq!(member.id().await, id);
+        }
+    });
+}
+
+#[test]
+fn a_member_of_a_larger_etcd_cluster_is_refused() {
+    test(async |bench| {
+        let mut cluster = cluster(bench, "etcd", 2);
+        cluster.start().await;
+        let member = &mut cluster.members[0];
+        member.stop().await;
+        assert_refused_unchanged(member, "", &["may hold writes", "etcdctl snapshot save"]).await;
+    });
+}
