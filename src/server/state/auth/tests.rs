@@ -269,6 +269,19 @@ fn tokens_expire_when_idle() {
     assert!(session_at(20).is_none() && !session.touch());
 }
 
+/// Scanning the keys for each put would take five billion steps.
+#[test]
+fn a_lease_can_grow_to_100_000_checked_keys() {
+    let permitted: KeySet = [KeyRange::of("a".into(), "b".into())].into_iter().collect();
+    let mut keys = BTreeSet::new();
+    for number in 0..100_000 {
+        keys.insert(Bytes::from(format!("a{number}")));
+        assert!(permitted.covers_all(&keys));
+    }
+    keys.insert("b".into());
+    assert!(!permitted.covers_all(&keys));
+}
+
 fn key() -> impl Strategy<Value = Bytes> {
     vec(0..3u8, 1..3).prop_map(Bytes::from)
 }

@@ -1,0 +1,94 @@
+//! Auth across members, restarts and Raft snapshots, and under the operator.
+
+use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
+use serde_json::json;
+
+use super::{Callers, DENIED, INVALID_TOKEN, LIMIT, NO_USER, PASSWORD, base64, enable_auth, plan};
+use crate::common::bench::{Turn, our_story};
+use crate::common::cluster::Cluster;
+use crate::common::member::PATIENCE;
+use crate::common::wait::{holds, until};
+use crate::local::{Local, STEADY, kill, voters};
+
+#[test]
+fn auth_survives_snapshot_installation_and_restart() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let flags = ["--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=3000"];
+        let mut cluster = Cluster::form(bench, plan(3, &flags)).await;
+        let leader = cluster.leadership().await.leader;
+        let lagging = (leader + 1) % 3;
+        let Callers { anonymous, app, root } = enable_auth(&cluster.members[leader].client_url).await;
+        for member in &cluster.members {
+            app.at(member).put("app/key").await.unwrap();
+        }
+        cluster.members[lagging].kill();
+        root.call("UserChangePassword", json!({"name": "app", "password": PASSWORD})).await.unwrap();
+        root.call("RoleRevokePermission", json!({"role": "app", "key": base64("write")})).await.unwrap();
+        root.call("LeaseGrant", json!({"ID": 2, "TTL": 1})).await.unwrap();
+        for _ in 0..100 {
+            root.put("key").await.unwrap();
+        }
+        until("the lease to expire", PATIENCE, async || {
+            let response = root.call("LeaseLeases", json!({})).await?;
+            holds(response["leases"] == json!([{"ID": "1"}]), response)
+        })
+        .await;
+        let hash = root.call("Hash", json!({})).await.unwrap()["hash"].take();
+
+        for restarted in [vec![lagging], vec![0, 1, 2]] {
+            restarted.iter().for_each(|index| cluster.members[*index].start());
+            for member in &mut cluster.members {
+                member.ready().await;
+                let anonymous = anonymous.at(member);
+                assert_eq!(anonymous.put("key").await.unwrap_err(), NO_USER);
+                assert_eq!(app.at(member).put("app/key").await.unwrap_err(), INVALID_TOKEN);
+                assert_eq!(anonymous.log_in("app").await.put("write").await.unwrap_err(), DENIED);
+                assert_eq!(
+                    anonymous.log_in("root").await.call("Hash", json!({})).await.unwrap()["hash"],
+                    hash
+                );
+            }
+            cluster.members.iter_mut().for_each(|member| member.kill());
+        }
+        assert!(cluster.members.iter().any(|member| member.log_text().contains("sending snapshot")));
+    });
+}
+
+#[test]
+fn an_operator_without_credentials_only_restarts_stopped_members() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let spec = format!("{{replicas: 3, {STEADY}, recovery: {{detectionWindowSeconds: 1}}}}");
+        let mut local = Local::born(bench, &spec).await;
+        until("feature level 1", PATIENCE, async || {
+            let state = local.client(&[0]).state().await.map_err(|error| error.to_string())?;
+            holds(state.feature_level.is_some_and(|level| !level.is_base()), state)
+        })
+        .await;
+        local.hand_over_to(0).await;
+        let before = local.processes();
+        let Callers { root, .. } = enable_auth(&local.client_url(0)).await;
+        local
+            .condition_becomes(ConditionType::Available, ConditionStatus::Unknown, ConditionReason::StaleView)
+            .await;
+        // Let the detection window pass.
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        kill(before["db-1"]);
+        until("db-1 to be restarted", PATIENCE, async || {
+            holds(local.processes().get("db-1").is_some_and(|pid| *pid != before["db-1"]), local.told())
+        })
+        .await;
+
+        root.call("AuthDisable", json!({})).await.unwrap();
+        let status = local.ready().await;
+        assert_eq!(voters(&status), ["db-0", "db-1", "db-2"]);
+        assert!(
+            status.recovery.is_none_or(|recovery| recovery.history.is_empty() && recovery.plan.is_none())
+        );
+        assert!(
+            ["db-0", "db-2"].iter().all(|name| local.processes()[*name] == before[*name]),
+            "{}",
+            local.told()
+        );
+        local.stop().await;
+    });
+}
