@@ -142,21 +142,22 @@ impl Handle {
         self.shared.request_timeout()
     }
 
-    /// Takes a connection to the peer port over whose next bytes, not read yet, are
-    /// [`transport::PREFACE`].
-    ///
-    /// # Errors
-    /// When the connection cannot be moved to the Raft thread.
+    /// Serves a peer's connection on the Raft thread. Its unread data must begin with [`transport::PREFACE`].
     pub async fn serve_peer(&self, stream: TcpStream) -> io::Result<()> {
-        let stream = stream.into_std()?;
+        self.serve_peer_stream(stream.into());
+        Ok(())
+    }
+
+    /// Like [`Handle::serve_peer`], for any kind of connection.
+    #[doc(hidden)]
+    pub fn serve_peer_stream(&self, mut stream: kvorum_tls::Stream) {
         let shared = Arc::clone(&self.shared);
         self.shared.spawn(async move {
-            match TcpStream::from_std(stream) {
-                Ok(stream) => transport::serve(shared, stream).await,
-                Err(error) => tracing::warn!(%error, "peer connection cannot be served"),
+            match stream.move_to_current_runtime() {
+                Ok(()) => transport::serve(shared, stream).await,
+                Err(error) => tracing::warn!(%error, "failed to pass a peer connection to Raft"),
             }
         });
-        Ok(())
     }
 
     /// Resolves when this member has learnt that it was removed from the cluster.

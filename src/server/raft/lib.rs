@@ -51,6 +51,7 @@ mod format;
 mod found;
 mod handle;
 mod heartbeat;
+mod import;
 mod leadership;
 mod lease;
 mod level_store;
@@ -80,6 +81,8 @@ pub use self::error::{Error, Fault, StartError};
 #[doc(hidden)]
 pub use self::format::find_newer_format;
 pub use self::handle::Handle;
+#[doc(hidden)]
+pub use self::import::{create_imported_log, write_imported_checkpoint};
 pub use self::lease::TimeToLive;
 pub use self::level_store::FeatureLevels;
 pub use self::peers::PeerState;
@@ -91,4 +94,6 @@ pub use self::start::{Start, start};
 pub use self::status::{Role, Status};
 pub use self::surgery::{Anew, begin_anew};
 pub use self::timing::Timing;
+#[doc(hidden)]
+pub use self::transport::reencode_frames;
 pub use self::transport::{Names, PREFACE};

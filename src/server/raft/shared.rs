@@ -59,6 +59,7 @@ pub(super) struct Shared {
     pub wal: Wal,
     pub checkpoints: Checkpoints,
     pub names: Names,
+    pub tls: kvorum_tls::Connector,
     pub metrics: Metrics,
     pub applied: Applied,
     pub proposals: Proposals,

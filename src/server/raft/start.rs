@@ -61,6 +61,8 @@ pub struct Start {
     /// The URLs that this member advertises now. Peers try them beside those in the member list.
     pub peer_urls: Vec<String>,
     pub names: Names,
+    /// Secures connections to `https` and `unixs` peers.
+    pub tls: kvorum_tls::Connector,
     pub metrics: Metrics,
 }
 
@@ -168,6 +170,7 @@ fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -
         wal: start.wal.clone(),
         checkpoints: start.checkpoints.clone(),
         names: start.names.clone(),
+        tls: start.tls.clone(),
         metrics: start.metrics.clone(),
         applied: Applied::new(courier.clone()),
         proposals: Proposals::new(courier.clone()),

@@ -116,6 +116,7 @@ impl TestMember {
             on_applied: Box::new(|_, _| {}),
             metrics: Metrics::new(false),
             peer_urls: self.as_member(false).peer_urls,
+            tls: kvorum_tls::Connector::default(),
             names: Names::by(move |_| {
                 let answer = if isolated.load(Ordering::SeqCst) {
                     Err(io::ErrorKind::NotFound.into())

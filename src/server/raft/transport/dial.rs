@@ -9,9 +9,10 @@ use bytes::BytesMut;
 use futures::future::{Either, select};
 use kvorum_core::dial;
 use kvorum_core::feature::MemberLevels;
+use kvorum_core::flags::HostUrl;
+use kvorum_tls::{Protocol, Socket};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
+use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::PREFACE;
@@ -23,7 +24,7 @@ use crate::shared::Shared;
 
 /// An established connection.
 pub(super) struct Connection {
-    pub reader: FrameReader<OwnedReadHalf>,
+    pub reader: FrameReader,
     pub writer: FrameWriter,
     pub peer_levels: MemberLevels,
 }
@@ -32,28 +33,53 @@ pub(super) struct Connection {
 pub(super) async fn dial(shared: &Arc<Shared>, peer: &Peer, link: Link) -> io::Result<Connection> {
     let members = shared.state.members();
     let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
-    let mut error = io::Error::new(io::ErrorKind::NotFound, format!("member {} has no peer URL", peer.id));
-    let advertised = peer.advertised_urls();
-    let mut urls: Vec<&String> =
-        urls.iter().chain(advertised.iter().filter(|url| !urls.contains(url))).collect();
+    let mut error =
+        io::Error::new(io::ErrorKind::NotFound, format!("member {} has no valid peer URL", peer.id));
+    let mut urls = dialable_urls(urls, &peer.advertised_urls());
     // The URL that worked last goes first.
-    urls.sort_by_key(|url| peer.met_at(url).is_none());
-    for url in urls {
+    urls.sort_by_key(|url| peer.met_at(url.as_str()).is_none());
+    for url in &urls {
         match dial_url(shared, peer, link, url).await {
             Ok(connection) => return Ok(connection),
-            Err(failed) => error = io::Error::new(failed.kind(), format!("{url}: {failed}")),
+            Err(failed) => {
+                let kind = match failed.kind() {
+                    // Like a version mismatch, a TLS rejection is logged even if the outage already was.
+                    io::ErrorKind::InvalidData if url.scheme().is_tls() => io::ErrorKind::Unsupported,
+                    kind => kind,
+                };
+                error = io::Error::new(kind, format!("{url}: {}", kvorum_tls::explain(&failed.to_string())));
+            }
         }
     }
     Err(error)
 }
 
+/// Appends the advertised URLs to those in the member list. An advertised URL can neither downgrade a TLS-only member
+/// to plain text nor redirect a remote member to a local socket.
+fn dialable_urls(listed: &[String], advertised: &[String]) -> Vec<HostUrl> {
+    let listed: Vec<_> = listed.iter().flat_map(|url| HostUrl::parse(url)).collect();
+    let allows_plain = listed.iter().any(|url| !url.scheme().is_tls());
+    let allows_unix = listed.iter().any(|url| url.scheme().is_unix());
+    let others = advertised.iter().flat_map(|url| HostUrl::parse(url)).filter(|url| {
+        !listed.contains(url)
+            && (allows_plain || url.scheme().is_tls())
+            && (allows_unix || !url.scheme().is_unix())
+    });
+    listed.iter().cloned().chain(others).collect()
+}
+
 /// Reuses the address of a live control connection, so that failover does not depend on DNS. Otherwise resolves
 /// the URL, and tries the last known address if DNS is slow or down. A stale address is safe because the
 /// handshake checks the member ID.
-async fn dial_url(shared: &Arc<Shared>, peer: &Peer, link: Link, url: &str) -> io::Result<Connection> {
+async fn dial_url(shared: &Arc<Shared>, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
+    if url.scheme().is_unix() {
+        let attempt =
+            async { greet(shared, peer, link, url, UnixStream::connect(url.host()).await?.into()).await };
+        return timeout(shared.timing.dial_timeout(), attempt).await?;
+    }
     let connect = |addresses| connect(shared, peer, link, url, addresses);
     let lookup = pin!(shared.names.addresses(url, shared.timing.dns_timeout()));
-    let Some(last) = peer.met_at(url) else { return connect(lookup.await?).await };
+    let Some(last) = peer.met_at(url.as_str()) else { return connect(lookup.await?).await };
     if peer.control.is_up() {
         return connect(vec![last]).await;
     }
@@ -76,22 +102,32 @@ async fn connect(
     shared: &Arc<Shared>,
     peer: &Peer,
     link: Link,
-    url: &str,
+    url: &HostUrl,
     addresses: Vec<SocketAddr>,
 ) -> io::Result<Connection> {
     let attempt = async {
-        let stream = dial::connect(&addresses).await?;
+        let stream = dial::connect_from(shared.tls.source_ip(), &addresses).await?;
         let address = stream.peer_addr()?;
-        let connection = greet(shared, peer, link, stream).await?;
-        peer.met(url, address);
+        let connection = greet(shared, peer, link, url, stream.into()).await?;
+        peer.met(url.as_str(), address);
         Ok(connection)
     };
     timeout(shared.timing.dial_timeout(), attempt).await?
 }
 
-async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: TcpStream) -> io::Result<Connection> {
-    tune(&stream, &shared.timing)?;
-    let (reader, writer) = stream.into_split();
+async fn greet(
+    shared: &Arc<Shared>,
+    peer: &Peer,
+    link: Link,
+    url: &HostUrl,
+    socket: Socket,
+) -> io::Result<Connection> {
+    tune(&socket, &shared.timing)?;
+    let stream = match url.scheme().is_tls() {
+        true => shared.tls.secure(url.server_name(), Protocol::Raft, socket).await?,
+        false => socket.into(),
+    };
+    let (reader, writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader).counted_by(peer.metrics.received_bytes.clone());
     let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
     let mut greeting = BytesMut::from(PREFACE);
@@ -136,10 +172,28 @@ fn incompatible(own: MemberLevels, peer: MemberLevels) -> io::Error {
 }
 
 /// A dead link must be noticed in about an election timeout, and small messages must not wait.
-pub(super) fn tune(stream: &TcpStream, timing: &Timing) -> io::Result<()> {
+pub(super) fn tune(socket: &Socket, timing: &Timing) -> io::Result<()> {
+    let Socket::Tcp(stream) = socket else { return Ok(()) };
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(timing.link_timeout()))?;
     let keepalive = TcpKeepalive::new().with_time(timing.link_timeout()).with_interval(timing.link_timeout());
     socket.set_tcp_keepalive(&keepalive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advertised_urls_cannot_downgrade_or_redirect_to_a_local_socket() {
+        let advertised = ["http://a:1", "https://a:1", "unix://a:1", "invalid"].map(String::from);
+        for (listed, expected) in [
+            ("http://a:1", "[http://a:1, https://a:1]"),
+            ("https://b:1", "[https://b:1, https://a:1]"),
+            ("unix://b:1", "[unix://b:1, http://a:1, https://a:1, unix://a:1]"),
+        ] {
+            assert_eq!(format!("{:?}", dialable_urls(&[listed.to_owned()], &advertised)), expected);
+        }
+    }
 }

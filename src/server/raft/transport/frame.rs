@@ -10,9 +10,10 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::FutureExt;
+use kvorum_tls::Stream;
 use prometheus::IntCounter;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::OwnedWriteHalf;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use crate::codec::bad;
 
@@ -32,27 +33,36 @@ pub(super) struct Frame {
 }
 
 /// Cuts a stream of bytes into frames. Dropping a pending `next` loses nothing.
-pub(super) struct FrameReader<R> {
+pub(super) struct FrameReader<R = ReadHalf<Stream>> {
     from: R,
     buffer: BytesMut,
     received_bytes: Option<IntCounter>,
 }
 
-/// The other end of a connection.
+/// The sending half of a connection. Dropping it closes that direction.
 pub(super) struct FrameWriter {
-    to: OwnedWriteHalf,
+    to: WriteHalf<Stream>,
     sent_bytes: IntCounter,
 }
 
 impl FrameWriter {
-    pub(super) fn new(to: OwnedWriteHalf, sent_bytes: IntCounter) -> Self {
+    pub(super) fn new(to: WriteHalf<Stream>, sent_bytes: IntCounter) -> Self {
         Self { to, sent_bytes }
     }
 
     /// Sends the frames and leaves `frames` empty.
     pub(super) async fn send(&mut self, frames: &mut BytesMut) -> io::Result<()> {
         self.sent_bytes.inc_by(frames.len() as u64);
-        self.to.write_all_buf(frames).await
+        self.to.write_all_buf(frames).await?;
+        // TLS may hold back the end of the last frame.
+        self.to.flush().await
+    }
+}
+
+impl Drop for FrameWriter {
+    fn drop(&mut self) {
+        // The reader may live on in a task of openraft.
+        let _ = self.to.shutdown().now_or_never();
     }
 }
 

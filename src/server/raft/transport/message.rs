@@ -357,6 +357,9 @@ fn get_append(body: &mut Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> 
     let (prev_log_id, leader_commit) =
         (codec::get_optional_position(body)?, codec::get_optional_position(body)?);
     let count = get_u32(body)? as usize;
+    if prev_log_id.is_some_and(|prev| prev.index > i64::MAX as u64) {
+        return Err(bad("the log index is out of range".into()));
+    }
     let first = prev_log_id.map_or(0, |prev| prev.index + 1);
     let mut entries = Vec::with_capacity(count.min(body.len() / 12));
     for index in (first..).take(count) {

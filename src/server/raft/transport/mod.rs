@@ -1,4 +1,4 @@
-//! Framed TCP between members.
+//! Framed connections between members, over TCP or a Unix socket, with or without TLS.
 //!
 //! A leader has three connections to each follower: **append** (entries, several frames under way),
 //! **control** (everything small: heartbeats, votes, read indexes, membership changes, pings; kept
@@ -17,6 +17,7 @@ mod control;
 mod dial;
 mod forward;
 mod frame;
+mod fuzz;
 mod lag;
 mod message;
 mod names;
@@ -27,6 +28,7 @@ mod snapshot;
 
 pub(super) use self::control::Control;
 pub(super) use self::forward::Forward;
+pub use self::fuzz::reencode_frames;
 pub(super) use self::message::{Reply, Request};
 pub use self::names::Names;
 pub(super) use self::network::Network;

@@ -8,11 +8,10 @@ use bytes::{Bytes, BytesMut};
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use kvorum_core::types::MemberId;
+use kvorum_tls::Stream;
 use openraft::errors::ClientWriteError;
 use openraft::raft::{AppendEntriesRequest, ClientWriteResult};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -31,11 +30,9 @@ const REQUESTS_MAX: usize = 256;
 /// Members of other epochs that are remembered as told of; a cluster has far fewer.
 const STRANGERS_MAX: usize = 1000;
 
-type Reader = FrameReader<OwnedReadHalf>;
-
 /// Serves a connection until it breaks, its peer is removed, or we stop.
-pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream) {
-    let address = stream.peer_addr().ok();
+pub(crate) async fn serve(shared: Arc<Shared>, stream: Stream) {
+    let address = stream.socket().remote_address().ok().flatten();
     if let Err(error) = greet_and_serve(&shared, stream).await
         && error.kind() != io::ErrorKind::UnexpectedEof
     {
@@ -43,14 +40,14 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream) {
     }
 }
 
-async fn greet_and_serve(shared: &Arc<Shared>, mut stream: TcpStream) -> io::Result<()> {
-    tune(&stream, &shared.timing)?;
+async fn greet_and_serve(shared: &Arc<Shared>, mut stream: Stream) -> io::Result<()> {
+    tune(stream.socket(), &shared.timing)?;
     let mut preface = [0; PREFACE.len()];
     timeout(shared.timing.dial_timeout(), stream.read_exact(&mut preface)).await??;
     if preface != PREFACE {
         return Err(bad("a peer connection must begin with the preface".into()));
     }
-    let (reader, mut writer) = stream.into_split();
+    let (reader, mut writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader);
     let hello = Hello::get(timeout(shared.timing.dial_timeout(), reader.next()).await??)?;
     let welcome = check_hello(shared, &hello);
@@ -61,6 +58,7 @@ async fn greet_and_serve(shared: &Arc<Shared>, mut stream: TcpStream) -> io::Res
     let mut out = BytesMut::new();
     welcome.put(shared.levels.get(), &mut out);
     writer.write_all_buf(&mut out).await?;
+    writer.flush().await?;
     if welcome != Welcome::Accepted {
         return Err(bad(format!("refused the handshake {hello:?}: {welcome:?}")));
     }
@@ -150,7 +148,7 @@ fn admit_append(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> 
 }
 
 /// Appends go to openraft as they come; its answers go back in the same order.
-async fn serve_append(shared: &Arc<Shared>, reader: Reader, mut writer: FrameWriter) -> io::Result<()> {
+async fn serve_append(shared: &Arc<Shared>, reader: FrameReader, mut writer: FrameWriter) -> io::Result<()> {
     let hearing = Arc::clone(shared);
     let requests = stream::unfold((reader, hearing), |(mut reader, shared)| async move {
         let request = match reader.next().await.and_then(Request::get) {
@@ -176,7 +174,7 @@ async fn serve_append(shared: &Arc<Shared>, reader: Reader, mut writer: FrameWri
 async fn serve_control(
     shared: &Arc<Shared>,
     from: MemberId,
-    mut reader: Reader,
+    mut reader: FrameReader,
     mut writer: FrameWriter,
     gone: impl Future<Output = ()>,
 ) -> io::Result<()> {
@@ -249,7 +247,7 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
 async fn serve_forward(
     shared: &Arc<Shared>,
     from: MemberId,
-    mut reader: Reader,
+    mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> io::Result<()> {
     let raft = raft(shared)?;

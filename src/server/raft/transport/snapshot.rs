@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use kvorum_storage::checkpoint::{CheckpointFile, CheckpointWriter};
 use kvorum_telemetry::metrics::SnapshotMetrics;
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -71,7 +70,7 @@ async fn put(shared: &Shared, writer: &mut FrameWriter, part: &SnapshotPart) -> 
 pub(super) async fn receive(
     shared: &Arc<Shared>,
     metrics: &SnapshotMetrics,
-    mut reader: FrameReader<OwnedReadHalf>,
+    mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> io::Result<()> {
     let transfer = metrics.begin();
