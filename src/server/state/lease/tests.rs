@@ -14,6 +14,11 @@ use crate::mvcc::{DeleteOp, KeyRange, PutOp};
 const ID: LeaseId = LeaseId(7);
 const SECOND: Duration = Duration::from_secs(1);
 
+fn put(key: &str, lease: LeaseId) -> PutOp {
+    let (key, value) = (key.to_owned().into(), Bytes::new());
+    PutOp { key, value, lease, prev_kv: false, ignore_value: false, ignore_lease: false }
+}
+
 struct Fixture {
     applier: Applier,
     term: Term,
@@ -40,8 +45,7 @@ impl Fixture {
     }
 
     fn put(&mut self, key: &str, lease: LeaseId) {
-        let put = PutOp { key: key.to_owned().into(), lease, ..PutOp::default() };
-        self.apply(Command::Put(put)).outcome.unwrap();
+        self.apply(Command::Put(put(key, lease))).outcome.unwrap();
     }
 
     fn tick(&mut self, seconds: u32) {
@@ -77,7 +81,7 @@ fn revoke_deletes_the_attached_keys_in_order_at_one_revision() {
     fixture
         .apply(Command::DeleteRange(DeleteOp { range: KeyRange::One("recreated".into()), prev_kv: false }));
     fixture.put("recreated", LeaseId(0));
-    fixture.apply(Command::Put(PutOp { key: "a".into(), ignore_lease: true, ..PutOp::default() }));
+    fixture.apply(Command::Put(PutOp { ignore_lease: true, ..put("a", LeaseId(0)) }));
     fixture.elect();
     let applied = fixture.lease(LeaseCommand::Revoke(ID));
     let deleted: Vec<_> =
