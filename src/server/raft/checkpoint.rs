@@ -1,52 +1,26 @@
 //! Checkpoints of the state machine: written in the background, sent to members that fell behind.
 
-use std::io::{self, ErrorKind, Write};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvorum_state::apply;
-use kvorum_storage::Checkpoints;
-use kvorum_storage::checkpoint::{CheckpointFile, CheckpointWriter, Position};
-use kvorum_telemetry::metrics::Seconds;
+use kvorum_state::engine::{Received, Saved, is_disk_full};
+use kvorum_storage::checkpoint::{CheckpointFile, Position};
 use openraft::storage::RaftSnapshotBuilder;
-use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 
 use super::codec;
+use super::shared::Shared;
 use super::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// What openraft hands from the state machine to the transport and back.
+/// What openraft passes between the state machine and the transport.
 pub(super) enum SnapshotData {
-    /// A checkpoint that lies complete on our disk.
-    File(CheckpointFile),
-    /// One that came from the leader. It gets its name when it is installed, after the vote that
-    /// goes with it is durable.
-    Received(Box<CheckpointWriter>),
+    Saved(Arc<Saved>),
+    /// It becomes a checkpoint when it is installed, after the leader's vote is durable.
+    Received(Box<Received>),
     /// No checkpoint was written, because the disk is full or no entry has been applied.
     Nothing,
-}
-
-/// The newest checkpoint, kept so that its file is not checked again for every send.
-#[derive(Clone, Default)]
-pub(super) struct Latest(Arc<Mutex<Option<CheckpointFile>>>);
-
-impl Latest {
-    pub(super) fn new(file: Option<CheckpointFile>) -> Self {
-        Self(Arc::new(Mutex::new(file)))
-    }
-
-    pub(super) fn get(&self) -> Option<CheckpointFile> {
-        self.0.lock().clone()
-    }
-
-    /// Takes the newer one: a checkpoint that was being written while a snapshot came is older.
-    pub(super) fn offer(&self, file: CheckpointFile) {
-        let mut latest = self.0.lock();
-        if latest.as_ref().is_none_or(|latest| latest.position < file.position) {
-            *latest = Some(file);
-        }
-    }
 }
 
 /// Whether a checkpoint is being written, and how long the last one took.
@@ -74,52 +48,53 @@ impl Writing {
     }
 }
 
-/// Writes one frozen view of the state, away from the Raft thread.
+/// Writes one view of the state off the Raft thread.
 pub(super) struct Builder {
-    pub checkpoints: Checkpoints,
-    pub latest: Latest,
+    pub shared: Arc<Shared>,
     pub frozen: Option<apply::Checkpoint>,
-    /// What it comes to on the disk, or a little less.
-    pub size_bytes: u64,
     pub last: Option<LogId>,
     pub membership: StoredMembership,
     /// Ends with this builder, so that the next one may begin.
     pub writing: Arc<Writing>,
-    pub seconds: Seconds,
+}
+
+impl Builder {
+    /// Returns `None` if no entry has been applied.
+    pub(super) async fn save(&mut self) -> io::Result<Option<Arc<Saved>>> {
+        let (Some(frozen), Some(last)) = (self.frozen.take(), self.last) else { return Ok(None) };
+        let meta = codec::checkpoint_meta(&last, &self.membership);
+        let begun = Instant::now();
+        let saved =
+            self.shared.with_engine(move |engine| engine.save(position(&last), &meta, frozen)).await?;
+        self.shared.metrics.disk.checkpoint.observe(begun.elapsed());
+        self.writing.took(begun.elapsed());
+        Ok(Some(saved))
+    }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let (Some(frozen), Some(last)) = (self.frozen.take(), self.last) else {
-            return Ok(empty_snapshot());
-        };
-        let (checkpoints, position) = (self.checkpoints.clone(), position(&last));
-        let meta = codec::checkpoint_meta(&last, &self.membership);
-        let begun = Instant::now();
-        let size_bytes = self.size_bytes;
-        let written = spawn_blocking(move || {
-            checkpoints.make_room(size_bytes)?;
-            write(&checkpoints, position, &meta, frozen)
-        })
-        .await;
-        let file = match written.map_err(io::Error::other)? {
-            // The last one and the log behind it hold all: the member goes on, and tries again when the next one is due. To
-            // openraft every error is the end. A checkpoint of nothing is older than any, and changes nothing.
-            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-                tracing::warn!(%error, "skipped a checkpoint because the disk is full; the WAL keeps growing");
-                return Ok(empty_snapshot());
+        match self.save().await {
+            Ok(Some(saved)) => {
+                let file = &saved.file;
+                tracing::info!(index = file.position.index + 1, bytes = file.size_bytes, "saved snapshot");
+                snapshot(saved)
             }
-            written => written?,
-        };
-        self.seconds.observe(begun.elapsed());
-        self.writing.took(begun.elapsed());
-        tracing::info!(index = last.index + 1, bytes = file.size_bytes, "wrote checkpoint");
-        self.latest.offer(file.clone());
-        let meta = SnapshotMeta { last_log_id: Some(last), last_membership: self.membership.clone() };
-        Ok(Snapshot { meta, snapshot: SnapshotData::File(file) })
+            Ok(None) => Ok(empty_snapshot()),
+            // openraft stops on any error, but the previous checkpoint and the WAL still hold everything.
+            Err(error) if is_disk_full(&error) => {
+                tracing::warn!(%error, "skipped a checkpoint because the disk is full; the WAL keeps growing");
+                Ok(empty_snapshot())
+            }
+            Err(error) => Err(error),
+        }
     }
+}
+
+pub(super) fn snapshot(saved: Arc<Saved>) -> io::Result<Snapshot> {
+    Ok(Snapshot { meta: meta(&saved.file)?, snapshot: SnapshotData::Saved(saved) })
 }
 
 /// A snapshot that is older than any other, which openraft ignores.
@@ -131,18 +106,6 @@ impl Drop for Builder {
     fn drop(&mut self) {
         self.writing.busy.store(false, Ordering::Release);
     }
-}
-
-fn write(
-    checkpoints: &Checkpoints,
-    position: Position,
-    meta: &[u8],
-    frozen: apply::Checkpoint,
-) -> io::Result<CheckpointFile> {
-    let mut writer = checkpoints.create(position, meta)?;
-    frozen.write_to(&mut writer)?;
-    writer.flush()?;
-    writer.finish()
 }
 
 pub(super) fn position(last: &LogId) -> Position {

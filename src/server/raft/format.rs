@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use kvorum_state::apply::{Checkpoint, RestoreError};
+use kvorum_state::apply::Checkpoint;
 use kvorum_storage::fs::Disk;
 use kvorum_storage::wal::{self, Look};
 use kvorum_storage::{Checkpoints, UnsupportedVersion};
@@ -25,7 +25,7 @@ pub fn find_newer_format(wal: &Path, snap: &Path) -> Option<UnsupportedVersion> 
 fn check_checkpoint(snap: &Path) -> io::Result<()> {
     let Some(file) = Checkpoints::newest_whole_at(snap)? else { return Ok(()) };
     checkpoint::meta(&file)?;
-    Checkpoint::read_feature_level(&mut Checkpoints::read_only(snap).read(&file)?).map_err(restore_error)?;
+    Checkpoint::read_feature_level(&mut Checkpoints::read_only(snap).read(&file)?)?;
     Ok(())
 }
 
@@ -51,8 +51,4 @@ pub(super) fn check_entries(
             }
         }
     }
-}
-
-pub(super) fn restore_error(error: RestoreError) -> io::Error {
-    if error.is_newer() { UnsupportedVersion(error.to_string()).into() } else { io::Error::other(error) }
 }

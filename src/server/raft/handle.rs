@@ -19,7 +19,7 @@ use super::peers::PeerState;
 use super::proposals::Proposed;
 use super::shared::Shared;
 use super::status::Status;
-use super::{feature_level, found, position, transfer, transport};
+use super::{feature_level, found, maintenance, position, transfer, transport};
 
 /// etcd's gate: no new proposals while so many committed entries are not applied yet.
 const BACKLOG_MAX: u64 = 5000;
@@ -75,6 +75,16 @@ impl Handle {
     /// As [`Handle::renew_lease`].
     pub async fn lease_time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
         self.shared.lease_batches.query(id, false).await
+    }
+
+    /// Returns the space of all compacted records to the file system. Reads and writes continue meanwhile.
+    ///
+    /// # Errors
+    /// `StorageFull` if the live part of one segment does not fit on the volume, or any other disk error.
+    pub async fn defragment(&self) -> io::Result<()> {
+        // It continues if the caller gives up.
+        let shared = Arc::clone(&self.shared);
+        self.shared.runtime.spawn(async move { maintenance::defragment(&shared).await }).await?
     }
 
     /// Returns a consistent view of the state that this member has applied.

@@ -56,6 +56,7 @@ mod leadership;
 mod lease;
 mod level_store;
 mod log_store;
+mod maintenance;
 mod peers;
 mod position;
 mod probes;

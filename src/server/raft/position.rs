@@ -6,6 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use kvorum_core::recovery::{self, CHECKSUM_OK, Config, Position};
 use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_state::engine;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::{self, Look};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -54,7 +55,9 @@ pub(super) fn of_running(shared: &Shared) -> Position {
 pub fn inspect(wal: &Path, snap: &Path) -> Position {
     let mut problems = Vec::new();
     let mut disk = Disk::default();
-    match Checkpoints::look_at(snap).and_then(|file| file.as_ref().map(checkpoint::meta).transpose()) {
+    let checkpoints = Checkpoints::read_only(snap);
+    let verified = |file| engine::verify(&checkpoints, &file).and_then(|()| checkpoint::meta(&file));
+    match checkpoints.latest().and_then(|file| file.map(verified).transpose()) {
         Ok(checkpoint) => disk = Disk::with(checkpoint),
         Err(error) => problems.push(error.to_string()),
     }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_core::recovery;
+use kvorum_state::engine;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::fs::{self, Fs};
 use kvorum_storage::wal::{Look, Record, Recovered, Wal};
@@ -28,7 +29,7 @@ pub(super) struct Left {
 impl Left {
     /// As [`Left::on`], with the newest checkpoint that is whole.
     pub(super) fn at(wal: &Path, snap: &Path) -> io::Result<Option<Left>> {
-        let file = Checkpoints::newest_whole_at(snap)?;
+        let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
         Left::on(&fs::Disk::default(), wal, file.as_ref().map(checkpoint::meta).transpose()?)
     }
 

@@ -1,6 +1,7 @@
 //! What the tasks of one member's Raft thread share, and what its [`super::Handle`] reaches.
 
 use std::collections::{BTreeSet, HashSet};
+use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use kvorum_core::clock::WallClock;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId, Revision};
 use kvorum_state::apply::{self, Command, Envelope, ProposalId};
+use kvorum_state::engine::Engine;
 use kvorum_state::mvcc::Event;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::Wal;
@@ -27,6 +29,7 @@ use super::flushed::Flushed;
 use super::leadership::{Led, Promise};
 use super::level_store::LevelStore;
 use super::log_store::CommittedHint;
+use super::maintenance::Maintenance;
 use super::peers::Peers;
 use super::proposals::{Proposals, Proposed};
 use super::read_index::Reads;
@@ -58,6 +61,8 @@ pub(super) struct Shared {
     pub state: apply::State,
     pub wal: Wal,
     pub checkpoints: Checkpoints,
+    pub engine: Arc<Engine>,
+    pub maintenance: Maintenance,
     pub names: Names,
     pub tls: kvorum_tls::Connector,
     pub metrics: Metrics,
@@ -112,6 +117,17 @@ impl Shared {
         let response = self.proposals.add(sequence, codec::proposal(&envelope));
         drop(envelope);
         response.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Starts blocking work on the storage engine in another thread.
+    pub(super) fn with_engine<T, F>(&self, work: F) -> impl Future<Output = io::Result<T>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Engine) -> io::Result<T> + Send + 'static,
+    {
+        let engine = Arc::clone(&self.engine);
+        let task = self.runtime.spawn_blocking(move || work(&engine));
+        async { task.await? }
     }
 
     /// How long a request may take: etcd's rule, disk and network within 5 s, and two elections.

@@ -9,6 +9,7 @@ use kvorum_core::clock::WallClock;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_state::apply::Applier;
+use kvorum_state::engine::Engine;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::{Recovered, Wal};
 use kvorum_telemetry::metrics::Metrics;
@@ -30,8 +31,8 @@ use super::timing::Timing;
 use super::transport::{Names, Network};
 use super::types::{Raft, client_index};
 use super::{
-    admit, codec, courier, election, failover, feature_level, format, heartbeat, lease, read_index,
-    retention, salvage, status, submit,
+    admit, codec, courier, election, failover, feature_level, format, heartbeat, lease, maintenance,
+    read_index, retention, salvage, status, submit,
 };
 
 /// Everything a member's Raft stands on.
@@ -107,20 +108,17 @@ async fn run(start: Start, config: Config, callers: &Callers, tell: &Tell) {
 
 /// Opens the log store and the state machine, and checks that they fit together.
 pub(super) fn open_storage(
-    start: Start,
+    mut start: Start,
     courier: &Courier,
 ) -> Result<(Arc<Shared>, LogStore, StateMachine), StartError> {
     let levels = LevelStore::new(start.feature_levels.clone());
     let log = LogStore::open(start.wal.clone(), &start.recovered, levels.clone()).map_err(StartError::Log)?;
-    let shared = share(&start, courier, &log, levels);
-    let state_machine = StateMachine::open(
-        start.applier,
-        start.checkpoints,
-        start.snapshot_count,
-        Arc::clone(&shared),
-        start.on_applied,
-    )
-    .map_err(StartError::Checkpoint)?;
+    let engine =
+        Engine::open(start.checkpoints.clone(), &mut start.applier, None).map_err(StartError::Checkpoint)?;
+    let shared = share(&start, courier, &log, levels, engine);
+    let state_machine =
+        StateMachine::open(start.applier, start.snapshot_count, Arc::clone(&shared), start.on_applied)
+            .map_err(StartError::Checkpoint)?;
     if salvage::has_gap(&start.recovered, state_machine.last()) {
         return Err(StartError::Checkpoint(codec::bad(salvage::NO_CHECKPOINT.to_owned())));
     }
@@ -149,12 +147,20 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     shared.spawn(admit::run(Arc::clone(&shared)));
     shared.spawn(feature_level::run(Arc::clone(&shared)));
     shared.spawn(election::run(Arc::clone(&shared), pre_vote));
+    shared.spawn(maintenance::run_flushes(Arc::clone(&shared)));
+    shared.spawn(maintenance::run_reclaims(Arc::clone(&shared)));
     shared.spawn(retention::limit_wal(Arc::clone(&shared)));
     shared.spawn(retention::make_checkpoints(Arc::clone(&shared)));
     Ok(shared)
 }
 
-fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -> Arc<Shared> {
+fn share(
+    start: &Start,
+    courier: &Courier,
+    log: &LogStore,
+    levels: LevelStore,
+    engine: Engine,
+) -> Arc<Shared> {
     Arc::new(Shared {
         me: start.me,
         cluster: start.cluster,
@@ -169,6 +175,8 @@ fn share(start: &Start, courier: &Courier, log: &LogStore, levels: LevelStore) -
         state: start.applier.state(),
         wal: start.wal.clone(),
         checkpoints: start.checkpoints.clone(),
+        engine: Arc::new(engine),
+        maintenance: Default::default(),
         names: start.names.clone(),
         tls: start.tls.clone(),
         metrics: start.metrics.clone(),

@@ -2,7 +2,7 @@
 //!
 //! Committed entries come as a stream; each batch ends with the applied index moving, the answers
 //! going out to this member's own proposals, and, now and then, a checkpoint being asked for.
-//! An entry that will take long is applied on another thread: no heartbeat waits for it.
+//! An entry that will take long or read the disk is applied on another thread: no heartbeat waits for it.
 
 use std::io;
 use std::mem;
@@ -12,9 +12,8 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Term};
-use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, Rejection};
-use kvorum_storage::checkpoint::CheckpointFile;
-use kvorum_storage::{Checkpoints, wal};
+use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Rejection};
+use kvorum_storage::wal;
 use kvorum_telemetry::metrics::Timings;
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -22,16 +21,15 @@ use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::Instant;
 
 use super::admit;
-use super::checkpoint::{self, Builder, Latest, SnapshotData, Writing};
+use super::checkpoint::{self, Builder, SnapshotData, Writing};
 use super::codec;
 use super::error::Error;
-use super::format::restore_error;
-use super::lease;
 use super::proposals::{Answer, Proposed};
 use super::shared::{OnApplied, Shared};
 use super::types::{
     Entry, LogId, Membership, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, client_index,
 };
+use super::{lease, maintenance};
 
 /// Entries applied before other tasks of the Raft thread get their turn (a heartbeat must not wait).
 const TURN_ENTRIES: usize = 128;
@@ -39,8 +37,11 @@ const TURN_ENTRIES: usize = 128;
 const SIZE_CHECKS_PER_BUDGET: u64 = 64;
 /// A checkpoint is due after this time if any entry was applied.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30 * 60);
-/// For so many times as long as the last one took to write there is none for the number of entries alone: under load a
-/// large state would be written all the time, on the disk that the log waits for.
+/// Values are flushed each time this many bytes of entries have been applied.
+const FLUSH_BYTES: u64 = 1 << 20;
+/// Applying waits for the disk while more values than this are only in memory.
+const UNWRITTEN_BYTES_MAX: u64 = 8 << 20;
+/// A checkpoint at feature level 0 rewrites all data. `--snapshot-count` then waits this many times its duration.
 const CHECKPOINT_REST: u32 = 10;
 
 pub(super) struct StateMachine {
@@ -48,11 +49,10 @@ pub(super) struct StateMachine {
     worker: Option<Worker>,
     last: Option<LogId>,
     membership: StoredMembership,
-    checkpoints: Checkpoints,
-    latest: Latest,
     since_checkpoint: SinceCheckpoint,
     /// Applied since the WAL size was last checked.
     unchecked_bytes: u64,
+    unflushed_bytes: u64,
     snapshot_count: u64,
     answers: Vec<(u64, Answer)>,
     shared: Arc<Shared>,
@@ -66,11 +66,18 @@ struct Worker {
     apply_seconds: Timings,
 }
 
+fn is_awaited(shared: &Shared, id: ProposalId) -> bool {
+    id.origin == shared.me && shared.proposals.is_awaited(id.sequence)
+}
+
 impl Worker {
+    fn may_block(&self, Envelope { id, command }: &Envelope) -> bool {
+        self.applier.is_long(command) || self.applier.reads_values(command, &|| is_awaited(&self.shared, *id))
+    }
+
     fn apply(&mut self, index: LogIndex, term: Term, envelope: Envelope) -> Result<Outcome, Rejection> {
         let (id, what, begun) = (envelope.id, envelope.command.name(), Instant::now());
-        let is_awaited = || id.origin == self.shared.me && self.shared.proposals.is_awaited(id.sequence);
-        let applied = self.applier.apply(index, term, envelope, &is_awaited);
+        let applied = self.applier.apply(index, term, envelope, &|| is_awaited(&self.shared, id));
         let took = begun.elapsed();
         self.apply_seconds.observe(what, applied.outcome.is_ok(), took);
         self.shared.metrics.server.worked(what, took);
@@ -95,27 +102,24 @@ impl SinceCheckpoint {
         (self.entries, self.bytes, self.when) = (0, 0, Instant::now());
     }
 
-    fn is_due(&self, snapshot_count: u64, wal_budget: u64) -> bool {
+    fn is_due(&self, snapshot_count: u64, wal_budget: u64, is_incremental: bool) -> bool {
         let rest = CHECKPOINT_REST * self.writing.last_took();
-        (self.entries > snapshot_count && self.when.elapsed() >= rest)
+        (self.entries > snapshot_count && (is_incremental || self.when.elapsed() >= rest))
             || self.bytes >= wal_budget / 2
             || (self.entries > 0 && self.when.elapsed() >= CHECKPOINT_INTERVAL)
     }
 }
 
 impl StateMachine {
-    /// Restores the newest checkpoint into `applier`, if there is one.
+    /// `applier` must hold the engine's newest checkpoint.
     pub(super) fn open(
-        mut applier: Applier,
-        checkpoints: Checkpoints,
+        applier: Applier,
         snapshot_count: u64,
         shared: Arc<Shared>,
         on_applied: OnApplied,
     ) -> io::Result<Self> {
-        let file = checkpoints.latest()?;
-        let meta = file.as_ref().map(checkpoint::meta).transpose()?;
-        if let Some(file) = &file {
-            applier.restore(&mut checkpoints.read(file)?).map_err(restore_error)?;
+        let meta = shared.engine.latest().map(|saved| checkpoint::meta(&saved.file)).transpose()?;
+        if meta.is_some() {
             on_applied(applier.state().store().revision(), &[]);
         }
         let SnapshotMeta { last_log_id, last_membership } = meta.unwrap_or_default();
@@ -126,10 +130,9 @@ impl StateMachine {
             worker: Some(Worker { applier, shared: Arc::clone(&shared), on_applied, apply_seconds }),
             last: last_log_id,
             membership: last_membership,
-            checkpoints,
-            latest: Latest::new(file),
             since_checkpoint: SinceCheckpoint::new(),
             unchecked_bytes: 0,
+            unflushed_bytes: 0,
             snapshot_count,
             answers: Vec::new(),
             shared,
@@ -180,6 +183,9 @@ impl StateMachine {
             self.shared.proposals.answer(self.answers.drain(..));
             self.shared.proposals.term_began(term);
         }
+        if self.unflushed_bytes >= FLUSH_BYTES {
+            self.flush_values().await?;
+        }
         Ok(())
     }
 
@@ -187,13 +193,20 @@ impl StateMachine {
         let envelope = codec::decode_envelope(proposal)?;
         self.count_bytes(wal::stored_bytes(proposal.0.len()));
         let (id, term, index) = (envelope.id, Term(term), LogIndex(index + 1));
-        let outcome = if self.worker()?.applier.is_long(&envelope.command) {
+        let outcome = if self.worker()?.may_block(&envelope) {
+            // A small entry can copy a large value.
+            self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
             // Whoever was served before it has its answer first.
             self.end_batch();
             self.run_blocking(move |worker| worker.apply(index, term, envelope)).await?
         } else {
             self.worker()?.apply(index, term, envelope)
         };
+        if matches!(outcome, Err(Rejection::Storage)) {
+            // The entry is half applied, so no checkpoint may follow.
+            self.worker = None;
+            return Err(maintenance::record_fault(&self.shared).await);
+        }
         if id.origin == self.shared.me {
             let answer = match outcome {
                 Ok(outcome) => Ok(Proposed { outcome, term, index }),
@@ -223,6 +236,7 @@ impl StateMachine {
     fn count_bytes(&mut self, bytes: u64) {
         self.since_checkpoint.bytes += bytes;
         self.unchecked_bytes += bytes;
+        self.unflushed_bytes += bytes;
         if self.unchecked_bytes >= self.shared.wal.budget_bytes() / SIZE_CHECKS_PER_BUDGET {
             self.unchecked_bytes = 0;
             self.shared.retention.grown.notify_one();
@@ -232,32 +246,54 @@ impl StateMachine {
     fn end_batch(&mut self) {
         self.shared.applied.advance(client_index(self.last));
         self.shared.proposals.answer(self.answers.drain(..));
-        if self.since_checkpoint.is_due(self.snapshot_count, self.shared.wal.budget_bytes())
-            && !self.since_checkpoint.writing.is_busy()
+        if self.since_checkpoint.is_due(
+            self.snapshot_count,
+            self.shared.wal.budget_bytes(),
+            self.shared.engine.uses_segments(),
+        ) && !self.since_checkpoint.writing.is_busy()
         {
             self.shared.checkpoint_due.notify_one();
         }
     }
 
-    /// Restores a snapshot in place.
-    async fn restore(&mut self, data: SnapshotData) -> io::Result<()> {
-        let checkpoints = self.checkpoints.clone();
-        let restored = self.run_blocking(move |worker| {
-            let mut restore = |file: &CheckpointFile| {
-                checkpoint::meta(file)?;
-                worker.applier.restore(&mut checkpoints.read(file)?).map_err(restore_error)?;
-                worker.shared.levels.raise(worker.shared.state.feature_level())
-            };
-            match data {
-                SnapshotData::File(file) => restore(&file).map(|()| file),
-                // Parsed before it is kept: the member cannot start if its newest checkpoint is unreadable.
-                SnapshotData::Received(writer) => writer.finish_checked(restore),
-                SnapshotData::Nothing => Err(io::Error::other("cannot install an empty snapshot")),
-            }
-        });
-        let file = restored.await??;
-        self.latest.offer(file);
+    /// Has the new values written in the background, and helps with that if they pile up in memory.
+    async fn flush_values(&mut self) -> io::Result<()> {
+        let applied = mem::take(&mut self.unflushed_bytes).max(FLUSH_BYTES);
+        let unwritten = self.shared.state.store().unwritten_bytes();
+        if unwritten >= FLUSH_BYTES / 2 {
+            self.shared.maintenance.flush_due.notify_one();
+        }
+        if unwritten > UNWRITTEN_BYTES_MAX {
+            self.end_batch();
+            maintenance::flush(&self.shared, 4 * applied).await?;
+        }
         Ok(())
+    }
+
+    /// Returns a builder for the current state.
+    pub(super) fn builder(&self, writing: Arc<Writing>) -> Builder {
+        let (shared, membership) = (Arc::clone(&self.shared), self.membership.clone());
+        Builder { shared, frozen: self.checkpoint(), last: self.last, membership, writing }
+    }
+
+    /// Replaces the state with a snapshot.
+    async fn restore(&mut self, data: SnapshotData) -> io::Result<()> {
+        let install = move |Worker { applier, shared, .. }: &mut Worker| {
+            let received = match data {
+                SnapshotData::Received(received) => *received,
+                // The transport never passes this, but openraft's storage contract allows it.
+                SnapshotData::Saved(saved) => {
+                    let mut stream = Vec::new();
+                    shared.engine.send(&saved, &mut stream)?;
+                    shared.engine.receive(&mut &stream[..])?
+                }
+                SnapshotData::Nothing => return Err(io::Error::other("cannot install an empty snapshot")),
+            };
+            let (last, _) = codec::get_checkpoint_meta(received.meta.clone().into())?;
+            shared.levels.raise(received.feature_level())?;
+            shared.engine.install(checkpoint::position(&last), received, applier)
+        };
+        self.run_blocking(install).await?
     }
 }
 
@@ -313,16 +349,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> Builder {
         self.since_checkpoint.writing.begin();
         self.since_checkpoint.restart();
-        Builder {
-            checkpoints: self.checkpoints.clone(),
-            latest: self.latest.clone(),
-            frozen: self.checkpoint(),
-            size_bytes: self.shared.state.store().size_in_bytes(),
-            last: self.last,
-            membership: self.membership.clone(),
-            writing: Arc::clone(&self.since_checkpoint.writing),
-            seconds: self.shared.metrics.disk.checkpoint.clone(),
-        }
+        self.builder(Arc::clone(&self.since_checkpoint.writing))
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
@@ -348,7 +375,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let Some(file) = self.latest.get() else { return Ok(None) };
-        Ok(Some(Snapshot { meta: checkpoint::meta(&file)?, snapshot: SnapshotData::File(file) }))
+        self.shared.engine.latest().map(checkpoint::snapshot).transpose()
     }
 }

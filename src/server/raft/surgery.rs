@@ -20,6 +20,7 @@ use std::sync::Arc;
 use kvorum_core::recovery::LogId;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{Command, Envelope, ProposalId};
+use kvorum_state::engine;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::fs::{Disk, Fs};
 use kvorum_storage::wal::{Entry, Look, Options, Record, Wal};
@@ -49,7 +50,7 @@ pub struct Anew {
 /// entry that is to be kept, or do not know this member; any other kind when they cannot be read or written now.
 pub fn begin_anew(wal: &Path, snap: &Path, anew: &Anew) -> io::Result<()> {
     let fs: Arc<dyn Fs> = Arc::new(Disk::default());
-    let file = Checkpoints::newest_whole_at(snap)?;
+    let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
     let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
     salvage::mend(&fs, wal, checkpoint.as_ref(), anew.last)?;
     // After the log: without it, an older checkpoint is not where the disk stands.

@@ -7,4 +7,6 @@ pub mod mvcc;
 pub mod lease;
 pub mod auth;
 pub mod apply;
+#[doc(hidden)]
+pub mod engine;
 pub mod watch;

@@ -7,7 +7,7 @@
 //! CRC-32C       u32 little endian over everything before it
 //! ```
 //!
-//! A file under its final name is whole and synced; anything else in the folder is left over from a
+//! A file under its final name is whole and synced; a `.tmp` file is left over from a
 //! crash and removed at open. Names sort by position: `TERM-INDEX.checkpoint`, 16 hex digits each.
 
 use std::io::{self, Read, Write};
@@ -17,17 +17,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::fs::{Disk, File, Fs, Space};
+use super::segments::Segments;
 use super::version::{UnsupportedVersion, newer_version};
 
-const MAGIC: &[u8; 8] = b"KVCKPT\0\x01";
+pub(crate) const MAGIC: &[u8; 8] = b"KVCKPT\0\x01";
 const SUFFIX: &str = ".checkpoint";
 const BUFFER_BYTES: usize = 1 << 20;
 /// Synced in pieces: the log's own syncs wait behind what the disk was given at once.
-const UNSYNCED_MAX: u64 = 4 << 20;
+pub(crate) const UNSYNCED_MAX: u64 = 4 << 20;
 /// The log is written to while a checkpoint is: a tenth of the disk stays free for it, or so much.
-const LEFT_FOR_THE_LOG_MAX: u64 = 64 << 20;
+pub(crate) const LEFT_FOR_THE_LOG_MAX: u64 = 64 << 20;
 /// A meta holds a membership; anything near this size is not one.
-const META_BYTES_MAX: u32 = 16 << 20;
+pub(crate) const META_BYTES_MAX: u32 = 16 << 20;
 
 /// The log position that a checkpoint stands for (openraft's raw index).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,14 +91,34 @@ impl Checkpoints {
     /// # Errors
     /// What keeps the files from being read.
     pub fn newest_whole_at(folder: &Path) -> io::Result<Option<CheckpointFile>> {
-        let home = Self::read_only(folder);
-        for position in home.positions()?.into_iter().rev() {
-            match home.inspect(&home.path(position), position) {
+        Self::read_only(folder).newest_passing(|_| Ok(()))
+    }
+
+    /// Returns the newest intact checkpoint that `check` does not refuse with `InvalidData`.
+    #[doc(hidden)]
+    pub fn newest_passing(
+        &self,
+        check: impl Fn(&CheckpointFile) -> io::Result<()>,
+    ) -> io::Result<Option<CheckpointFile>> {
+        for position in self.positions()?.into_iter().rev() {
+            match self.inspect(&self.path(position), position).and_then(|file| check(&file).map(|()| file)) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
-                whole => return whole.map(Some),
+                intact => return intact.map(Some),
             }
         }
         Ok(None)
+    }
+
+    /// Opens the segments that the checkpoints refer to. `segment_bytes` overrides the size of new ones.
+    #[doc(hidden)]
+    pub fn open_segments(&self, segment_bytes: Option<u64>) -> io::Result<Segments> {
+        Segments::open(Arc::clone(&self.fs), &self.folder, segment_bytes)
+    }
+
+    /// Makes the newest checkpoint durable if a process was killed right after it renamed the file.
+    #[doc(hidden)]
+    pub fn sync(&self) -> io::Result<()> {
+        self.fs.sync_folder(&self.folder)
     }
 
     /// Removes the checkpoints in `folder` that are newer than this one, or all; durable when this returns.

@@ -45,6 +45,10 @@ pub trait File: Send + Sync {
     }
     /// Fills the buffer as far as the file reaches; returns how much was read.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills the buffer and returns true, if that is possible without waiting for the disk.
+    fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
     fn size_bytes(&self) -> io::Result<u64>;
     /// Returns when all data written before is durable. After an error nothing is known of any of it.
     fn sync_data(&self) -> io::Result<()>;
@@ -158,6 +162,12 @@ impl File for DiskFile {
             }
         }
         Ok(filled)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        let (len, flags) = (buffer.len(), rustix::io::ReadWriteFlags::NOWAIT);
+        rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, flags) == Ok(len)
     }
 
     fn size_bytes(&self) -> io::Result<u64> {

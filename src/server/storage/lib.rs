@@ -5,7 +5,7 @@
 //! DATA-DIR/proxy                     keeps etcd from starting on the directory
 //! DATA-DIR/member/identity.json      who this member is (written by `bootstrap`)
 //! DATA-DIR/member/wal/               segments of the log (or --wal-dir)
-//! DATA-DIR/member/snap/              checkpoints of the replicated state
+//! DATA-DIR/member/snap/              checkpoints, and the segments of the revision log
 //! DATA-DIR/member.restoring/         a snapshot restore in progress
 //! DATA-DIR/etcd-original/            etcd's files, after the directory was converted
 //! DATA-DIR/before-PLAN/              all of that as it was before the cluster was begun anew on it
@@ -16,6 +16,8 @@
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020); it poisons the log and stops the member.
 
 pub mod checkpoint;
+#[doc(hidden)]
+pub mod checkpoint_stream;
 mod copy;
 mod data_dir;
 mod document;
@@ -24,6 +26,8 @@ pub mod fs;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
 pub mod fs_forgetful;
+#[doc(hidden)]
+pub mod segments;
 mod staging;
 mod version;
 pub mod wal;

@@ -178,13 +178,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotData::File(file) = snapshot.snapshot else {
+        let SnapshotData::Saved(saved) = snapshot.snapshot else {
             let error = io::Error::other("cannot send a snapshot that is not installed");
             return Err(NetworkError::new(&error).into());
         };
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = snapshot::send(&self.shared, &self.peer, vote, &file) => match sent {
+            sent = snapshot::send(&self.shared, &self.peer, vote, saved) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
                     tracing::warn!(peer = %self.peer.id, %error, "snapshot was not installed");

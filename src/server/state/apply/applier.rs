@@ -1,7 +1,7 @@
 //! Applies the log, entry by entry: the only writer of the replicated state.
 //!
-//! Every entry ends in an outcome or in a rejection, the same on every member. A fault, that is, anything
-//! that could differ between members, must not come up here: whoever decodes entries stops the member.
+//! Every entry ends in an outcome or in a rejection, the same on every member. The exception is
+//! [`Rejection::Storage`], after which the caller must stop the member.
 //! Of an outcome only that may differ which nobody is told: what a write read, where nobody waits for it.
 
 use std::io;
@@ -76,6 +76,17 @@ impl Applier {
         }
     }
 
+    /// Returns whether applying a command that is not long may read a value from disk.
+    #[doc(hidden)]
+    pub fn reads_values(&self, command: &Command, is_awaited: IsAwaited<'_>) -> bool {
+        match command.without_identity() {
+            Command::Put(op) => op.reads_value(is_awaited),
+            Command::DeleteRange(op) => op.prev_kv && is_awaited(),
+            Command::Txn(op) => self.state.store().txn_reads_values(op, is_awaited),
+            _ => false,
+        }
+    }
+
     /// Applies a command. Entries come in the order of the log, each once. Where nobody waits for the answer, the
     /// keys that a transaction reads and the previous values that a delete is to tell are left out of it.
     pub fn apply(
@@ -90,7 +101,9 @@ impl Applier {
             Ok(()) => self.execute(index, term, envelope.command, is_awaited),
             Err(rejection) => Err(rejection),
         };
-        self.state.set_applied(index, term);
+        if !matches!(result, Err(Rejection::Storage)) {
+            self.state.set_applied(index, term);
+        }
         let (outcome, revision, events) = match result {
             Ok(done) => (Ok(done.outcome), done.revision, done.events),
             Err(rejection) => (Err(rejection), self.state.store().revision(), Vec::new()),
@@ -135,7 +148,11 @@ impl Applier {
     /// # Errors
     /// What is wrong with the checkpoint; then nothing has changed.
     pub fn restore(&mut self, from: &mut dyn io::Read) -> Result<(), RestoreError> {
-        let restored = Restored::read(from)?;
+        self.install(Restored::read_to_end(from, None)?);
+        Ok(())
+    }
+
+    pub(crate) fn install(&mut self, restored: Restored) {
         // The skipped entries may have revoked tokens. Permissions change first, because they guard the new keys.
         self.state.sessions().clear();
         self.state.set_auth(Arc::new(restored.auth));
@@ -148,7 +165,6 @@ impl Applier {
         self.state.set_cluster(restored.cluster);
         self.state.set_applied(restored.index, restored.term);
         self.proposals = restored.proposals;
-        Ok(())
     }
 
     fn begin(&self, index: LogIndex) {
@@ -181,10 +197,10 @@ impl Applier {
         match command {
             Command::Put(op) => self.write(|txn| {
                 txn.check_put(&op, &self.state)?;
-                Ok(Outcome::Put(txn.put(&op)))
+                Ok(Outcome::Put(txn.put(&op, is_awaited)?))
             }),
             Command::DeleteRange(op) => {
-                self.write(|txn| Ok(Outcome::DeleteRange(txn.delete(&op, is_awaited))))
+                self.write(|txn| Ok(Outcome::DeleteRange(txn.delete(&op, is_awaited)?)))
             }
             Command::Txn(op) => self.write(|txn| Ok(Outcome::Txn(txn.txn(&op, &self.state, is_awaited)?))),
             Command::Lease(command) => self.execute_lease(index, term, command),

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! checkpoint = "KVORUMCP", u32 version, section position, section cluster, section proposals,
-//!              sections leases and auth (since version 2), section records (any number), section end
+//!              sections leases and auth (since version 2), key space
+//! key space  = section records (any number), section end | section manifest (since version 2)
 //! section    = u8 tag, u64 length of content, content, u32 CRC-32C of tag, length and content
 //!
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
@@ -14,8 +15,9 @@
 //! 5 end        u64 number of records in all, u64 number of their bytes
 //! 6 leases     the lease table (`lease::table`)
 //! 7 auth       users and roles: the protobuf message `command.AuthImage`
+//! 8 manifest   the blocks in this member's segments (`mvcc::manifest`); never sent to a peer
 //! ```
-//! Fixed integers are little-endian. Nothing follows the end section.
+//! Fixed integers are little-endian. Nothing follows the key space.
 //!
 //! The version is the cluster feature level plus 1, so a release refuses the state of a level that it does not
 //! support.
@@ -26,13 +28,14 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
+use kvorum_storage::segments::Segments;
 use prost::Message;
 
 use super::proposals::{Proposals, Run, WORDS};
 use super::state::Cluster;
 use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
-use crate::mvcc::{Frozen, HashKv, Rebuilt};
+use crate::mvcc::{Frozen, HashKv, Manifest, Rebuilt};
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
 const LATEST_VERSION: u32 = FeatureLevel::LATEST.0 + 1;
@@ -49,6 +52,7 @@ enum Tag {
     End = 5,
     Leases = 6,
     Auth = 7,
+    Manifest = 8,
 }
 
 impl Tag {
@@ -61,6 +65,7 @@ impl Tag {
             Tag::End => "end",
             Tag::Leases => "leases",
             Tag::Auth => "auth",
+            Tag::Manifest => "manifest",
         }
     }
 }
@@ -73,7 +78,7 @@ pub struct Checkpoint {
     pub(super) proposals: Proposals,
     pub(super) leases: LeaseTable,
     pub(super) auth: Arc<AuthStore>,
-    pub(super) space: Frozen,
+    pub(crate) space: Frozen,
 }
 
 impl Checkpoint {
@@ -92,6 +97,27 @@ impl Checkpoint {
     /// # Errors
     /// The writer's own.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        self.write_head(out)?;
+        let (mut records, mut bytes) = (0, 0);
+        for piece in self.space.pieces() {
+            let (piece, count) = piece?;
+            write_section(out, Tag::Records, &piece)?;
+            records += count;
+            bytes += piece.len() as u64;
+        }
+        let mut end = Vec::new();
+        end.put_u64_le(records);
+        end.put_u64_le(bytes);
+        write_section(out, Tag::End, &end)
+    }
+
+    /// Writes the form that refers to segments.
+    pub(crate) fn write_with_manifest(&self, out: &mut dyn Write, manifest: &Manifest) -> io::Result<()> {
+        self.write_head(out)?;
+        write_section(out, Tag::Manifest, &manifest.encode_to_vec())
+    }
+
+    fn write_head(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(MAGIC)?;
         out.write_all(&(self.cluster.feature_level.0 + 1).to_le_bytes())?;
         write_section(out, Tag::Position, &self.encode_position())?;
@@ -101,16 +127,23 @@ impl Checkpoint {
             write_section(out, Tag::Leases, &self.leases.encode())?;
             write_section(out, Tag::Auth, &self.auth.export().encode_to_vec())?;
         }
-        let (mut records, mut bytes) = (0, 0);
-        for (piece, count) in self.space.pieces() {
-            write_section(out, Tag::Records, &piece)?;
-            records += count;
-            bytes += piece.len() as u64;
+        Ok(())
+    }
+
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        self.cluster.feature_level
+    }
+
+    /// Returns whether a stored checkpoint refers to segments.
+    pub(crate) fn has_manifest(from: &mut dyn Read) -> Result<bool, RestoreError> {
+        let mut input = Input { from };
+        if input.read_head()?.1.feature_level == FeatureLevel::BASE {
+            return Ok(false);
         }
-        let mut end = Vec::new();
-        end.put_u64_le(records);
-        end.put_u64_le(bytes);
-        write_section(out, Tag::End, &end)
+        [Tag::Proposals, Tag::Leases, Tag::Auth]
+            .into_iter()
+            .try_for_each(|tag| input.read_section(tag).map(drop))?;
+        Ok(input.read_array(Tag::Records.name())? == [Tag::Manifest as u8])
     }
 
     /// Returns the feature level of a stored checkpoint without reading its keys.
@@ -192,7 +225,7 @@ impl RestoreError {
 }
 
 /// A checkpoint that was read and checked from the first byte to the last.
-pub(super) struct Restored {
+pub(crate) struct Restored {
     pub(super) index: LogIndex,
     pub(super) term: Term,
     pub(super) cluster: Cluster,
@@ -200,10 +233,40 @@ pub(super) struct Restored {
     pub(super) leases: LeaseTable,
     pub(super) auth: AuthStore,
     pub(super) space: Rebuilt,
+    pub(crate) has_manifest: bool,
 }
 
 impl Restored {
-    pub(super) fn read(from: &mut dyn Read) -> Result<Self, RestoreError> {
+    pub(crate) fn checkpoint(&mut self) -> Checkpoint {
+        Checkpoint {
+            index: self.index,
+            term: self.term,
+            cluster: Arc::new(self.cluster.clone()),
+            proposals: self.proposals.clone(),
+            leases: self.leases.without_keys(),
+            auth: Arc::new(self.auth.clone()),
+            space: self.space.freeze(),
+        }
+    }
+
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        self.cluster.feature_level
+    }
+
+    /// Like [`Self::read`], but refuses trailing data.
+    pub(crate) fn read_to_end(
+        from: &mut dyn Read,
+        segments: Option<&Segments>,
+    ) -> Result<Self, RestoreError> {
+        let restored = Self::read(from, segments)?;
+        if from.read(&mut [0])? != 0 {
+            return Err(content(Tag::End, "trailing data".into()));
+        }
+        Ok(restored)
+    }
+
+    /// Reads a checkpoint. From feature level 1 on, its records are written to `segments` as they arrive.
+    pub(crate) fn read(from: &mut dyn Read, segments: Option<&Segments>) -> Result<Self, RestoreError> {
         let mut input = Input { from };
         let (position, cluster) = input.read_head()?;
         let (index, term, mut space) = read_position(position)
@@ -220,8 +283,9 @@ impl Restored {
                 .map(AuthStore::import)
                 .map_err(|error| content(Tag::Auth, error.to_string()))?;
         }
-        input.read_records(&mut space)?;
-        Ok(Restored { index, term, cluster, proposals, leases, auth, space })
+        let segments = segments.filter(|_| cluster.feature_level > FeatureLevel::BASE);
+        let has_manifest = input.read_key_space(&mut space, segments)?;
+        Ok(Restored { index, term, cluster, proposals, leases, auth, space, has_manifest })
     }
 }
 
@@ -260,13 +324,26 @@ impl Input<'_> {
         }
     }
 
-    fn read_records(&mut self, space: &mut Rebuilt) -> Result<(), RestoreError> {
+    /// Returns whether the key space is a manifest.
+    fn read_key_space(
+        &mut self,
+        space: &mut Rebuilt,
+        segments: Option<&Segments>,
+    ) -> Result<bool, RestoreError> {
         let (mut records, mut bytes) = (0, 0);
         loop {
-            let (tag, data) = self.read_any(&[Tag::Records, Tag::End])?;
+            let (tag, data) = self.read_any(&[Tag::Records, Tag::End, Tag::Manifest])?;
+            if tag == Tag::Manifest {
+                let segments =
+                    segments.ok_or_else(|| content(tag, "the values are in segment files".into()))?;
+                let manifest = Manifest::decode(data).map_err(|error| content(tag, error.to_string()))?;
+                space.add_manifest(&manifest, segments)?;
+                return Ok(true);
+            }
             if tag == Tag::Records {
                 bytes += data.len() as u64;
                 records += space.add_piece(data).map_err(|reason| content(tag, reason))?;
+                segments.map_or(Ok(()), |segments| space.spill(segments))?;
                 continue;
             }
             let mut expected = Vec::new();
@@ -278,11 +355,7 @@ impl Input<'_> {
                     format!("the totals do not match the {records} records of {bytes} bytes that were read"),
                 ));
             }
-            let mut behind = [0];
-            if self.from.read(&mut behind)? != 0 {
-                return Err(content(tag, "trailing data".into()));
-            }
-            return Ok(());
+            return Ok(false);
         }
     }
 

@@ -1,5 +1,5 @@
 //! The replicated state machine: commands in, outcomes and events out.
-//! Pure: no clock, no randomness, no I/O; the same on every member.
+//! Pure: no clock, no randomness, the same on every member.
 
 mod command;
 #[doc(hidden)]
@@ -12,6 +12,7 @@ mod checkpoint;
 mod image;
 
 pub use applier::{Applied, Applier};
+pub(crate) use checkpoint::Restored;
 pub use checkpoint::{Checkpoint, RestoreError};
 pub use command::{Command, DecodeError, Envelope, ProposalId};
 #[doc(hidden)]

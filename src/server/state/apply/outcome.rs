@@ -57,6 +57,9 @@ pub enum Rejection {
     /// This very proposal was applied before; whoever proposed it has its answer.
     #[error("proposal was already applied")]
     AlreadyApplied,
+    /// This member could not read a value. Other members may have applied the command, so this one must stop.
+    #[error("cannot read a value from this member's disk")]
+    Storage,
     #[error(transparent)]
     Membership(#[from] kvorum_core::membership::Refusal),
     #[error(transparent)]
@@ -68,6 +71,7 @@ impl From<mvcc::Error> for Rejection {
         match error {
             mvcc::Error::Compacted => Rejection::Compacted,
             mvcc::Error::FutureRevision => Rejection::FutureRevision,
+            mvcc::Error::Storage => Rejection::Storage,
         }
     }
 }

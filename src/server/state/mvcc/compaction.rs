@@ -2,10 +2,8 @@
 //!
 //! Decided at once (reads below are refused from then on), carried out chunk by chunk: of every key the last
 //! change at or before the compacted revision stays, unless it is a tombstone before it; the rest is dead,
-//! leaves the index, and leaves memory when half of its chunk is dead. A running read that still needs a dead
+//! leaves the index, and is dropped when `rewrite` copies its chunk. A running read that still needs a dead
 //! record holds the work up (`Pin`).
-
-use std::collections::HashSet;
 
 use kvorum_core::types::Revision;
 
@@ -114,16 +112,13 @@ impl Store {
             });
             return Step::Worked;
         };
-        if let Some(hasher) = &mut hasher {
-            hasher.update(&part);
-        }
+        // A failed read has been recorded as a fault, which stops the member.
+        hasher.take_if(|hasher| hasher.update(&part).is_err());
         for batch in newly_dead(&part, previous, target).chunks(DEAD_PER_SLICE) {
             self.alter(|space| bury(space, batch));
         }
+        self.shrink_chunk(part.chunk);
         self.alter(|space| {
-            if space.log.is_sparse(part.chunk) {
-                rewrite(space, &part, target);
-            }
             let trim = space.trims.front_mut().expect("a trim stays until its last step");
             trim.next_chunk = part.chunk + 1;
             trim.hasher = hasher;
@@ -159,27 +154,5 @@ fn bury(space: &mut Space, batch: &[Dead<'_>]) {
     for dead in batch {
         space.index.forget(dead.key, dead.location, &space.log);
         space.log.bury(dead.location);
-    }
-}
-
-/// Rewrites a chunk without its dead records. What is dead at `target` was told from `part`; a record superseded
-/// since then is not among them, for the superseding change is younger than `target`.
-fn rewrite(space: &mut Space, part: &Part, target: Revision) {
-    let dead: HashSet<usize> = part
-        .records()
-        .filter(|(_, record, by)| is_dead_at(target, record.stamp.main, record.tombstone, *by))
-        .map(|(offset, ..)| offset)
-        .collect();
-    let rewritten = space.log.rewritten(part.chunk, |offset| dead.contains(&offset));
-    let moved: Vec<_> = rewritten.moved.iter().copied().filter(|(from, to)| from != to).collect();
-    // The index finds keys through the log: all of them first, then the log changes, then the index.
-    let find = |(from, to): (Location, Location)| {
-        let position = space.index.find(space.log.key(from), &space.log);
-        (position.expect("a living record's key is in the index"), from, to)
-    };
-    let moves: Vec<_> = moved.into_iter().map(find).collect();
-    space.log.install(rewritten);
-    for (position, from, to) in moves {
-        space.index.relocate(position, from, to);
     }
 }

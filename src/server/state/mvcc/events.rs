@@ -1,7 +1,10 @@
 //! History for watchers that are behind: the changes of a range of keys, revision by revision.
 
+use std::sync::Arc;
+
 use kvorum_core::types::Revision;
 
+use super::entry::Entry;
 use super::log::{Part, fields};
 use super::op::{Event, EventKind, KeyRange, KeyValue};
 use super::store::{Error, Store};
@@ -12,6 +15,8 @@ pub type History = (Vec<(Revision, Vec<Event>)>, Revision);
 /// Bounds one call to some milliseconds on the caller's thread, unless a single revision is larger.
 /// The lock is held only to take hold of each chunk.
 const CHUNKS_PER_CALL: usize = if cfg!(test) { 2 } else { 32 };
+/// A call also ends after the revision that brings its records to this size.
+const BYTES_PER_CALL: usize = 1 << 20;
 
 impl Store {
     /// The changes of the keys in `range` from revision `from` on, of at most `limit_revisions` (1 or more) revisions
@@ -21,7 +26,22 @@ impl Store {
     /// # Errors
     /// [`Error::Compacted`] when history begins only after `from`.
     pub fn events(&self, range: &KeyRange, from: Revision, limit_revisions: usize) -> Result<History, Error> {
-        let mut walk = Walk { range, next: from, limit: limit_revisions.max(1), found: Vec::new() };
+        let (found, next) = self.find_events(range, from, limit_revisions)?;
+        let entries: Vec<Entry> = found.iter().flat_map(|(_, entries)| entries).cloned().collect();
+        let mut kvs = Entry::load(&entries)?.into_iter();
+        let events = |(revision, entries): (Revision, Vec<Entry>)| {
+            (revision, kvs.by_ref().take(entries.len()).map(|kv| to_event(revision, kv)).collect())
+        };
+        Ok((found.into_iter().map(events).collect(), next))
+    }
+
+    fn find_events(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+        limit: usize,
+    ) -> Result<(Changes, Revision), Error> {
+        let mut walk = Walk { range, next: from, limit: limit.max(1), bytes: 0, found: Vec::new() };
         let (mut chunk, mut epoch, through) = {
             let space = self.read();
             (0, space.epoch, space.revision)
@@ -59,18 +79,27 @@ impl Store {
     }
 }
 
+/// A tombstone has only its key.
+fn to_event(mod_revision: Revision, kv: KeyValue) -> Event {
+    let kind = if kv.mod_revision == Revision(0) { EventKind::Delete } else { EventKind::Put };
+    Event { kind, kv: KeyValue { mod_revision, ..kv } }
+}
+
+type Changes = Vec<(Revision, Vec<Entry>)>;
+
 struct Walk<'a> {
     range: &'a KeyRange,
     /// Every revision before it is done with.
     next: Revision,
     limit: usize,
-    found: Vec<(Revision, Vec<Event>)>,
+    bytes: usize,
+    found: Changes,
 }
 
 impl Walk<'_> {
     /// Takes a chunk's events up to revision `through`; true when the limit is reached before its end.
     fn is_full_after(&mut self, part: &Part, through: Revision, compacted: Revision) -> bool {
-        for (_, record, superseded) in part.records() {
+        for (offset, record, superseded) in part.records() {
             let main = record.stamp.main;
             if main > through {
                 break;
@@ -82,20 +111,14 @@ impl Walk<'_> {
             if !is_wanted {
                 continue;
             }
-            let event = if record.tombstone {
-                let key = fields.cut_head(&part.data).key;
-                Event {
-                    kind: EventKind::Delete,
-                    kv: KeyValue { key, mod_revision: main, ..KeyValue::default() },
-                }
-            } else {
-                Event { kind: EventKind::Put, kv: fields.cut(&part.data) }
-            };
-            let revisions = self.found.len();
+            let entry = Entry { block: Arc::clone(&part.block), offset };
+            let is_full =
+                self.found.len() == self.limit || (!self.found.is_empty() && self.bytes >= BYTES_PER_CALL);
+            self.bytes += record.len + entry.value_len();
             match self.found.last_mut() {
-                Some((revision, events)) if *revision == main => events.push(event),
-                _ if revisions == self.limit => return true,
-                _ => self.found.push((main, vec![event])),
+                Some((revision, entries)) if *revision == main => entries.push(entry),
+                _ if is_full => return true,
+                _ => self.found.push((main, vec![entry])),
             }
         }
         false

@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use kvorum_core::types::Revision;
 
-use super::log::Part;
+use super::log::{Part, records};
 use super::record::Record;
 use super::store::{Error, Store};
 
@@ -48,11 +48,12 @@ impl Hasher {
     }
 
     /// Takes in a chunk; chunks come in order.
-    pub(super) fn update(&mut self, part: &Part) {
-        for (_, record, superseded) in part.records() {
+    pub(super) fn update(&mut self, part: &Part) -> Result<(), Error> {
+        let full = part.block.expand(&part.dead)?;
+        for ((_, _, superseded), (_, record)) in part.records().zip(records(&full)) {
             let main = record.stamp.main;
             if main > self.through {
-                return;
+                break;
             }
             let is_compacted = main <= self.compacted;
             let is_gone = |by: Revision| by <= self.compacted;
@@ -77,6 +78,7 @@ impl Hasher {
                 self.crc = add(self.crc);
             }
         }
+        Ok(())
     }
 
     /// For the last record of its key.
@@ -146,24 +148,24 @@ impl Store {
             let _pin = self.pin(&space);
             drop(space);
             let mut hasher = Hasher::new(compacted, through, false);
-            if self.hash_chunks(&mut hasher, epoch) {
+            if self.hash_chunks(&mut hasher, epoch)? {
                 return Ok((hasher.finish(), now));
             }
         }
     }
 
     /// False when a restored store took this one's place meanwhile.
-    fn hash_chunks(&self, hasher: &mut Hasher, epoch: u64) -> bool {
+    fn hash_chunks(&self, hasher: &mut Hasher, epoch: u64) -> Result<bool, Error> {
         let mut chunk = 0;
         loop {
             let space = self.read();
             if space.epoch != epoch {
-                return false;
+                return Ok(false);
             }
-            let Some(part) = space.log.part(chunk, Revision(0), hasher.through) else { return true };
+            let Some(part) = space.log.part(chunk, Revision(0), hasher.through) else { return Ok(true) };
             drop(space);
             chunk = part.chunk + 1;
-            hasher.update(&part);
+            hasher.update(&part)?;
         }
     }
 }

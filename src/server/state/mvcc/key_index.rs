@@ -83,6 +83,8 @@ impl Slot {
 pub(super) struct KeyIndex {
     slots: Ordered<Slot>,
     histories: Histories,
+    keys: u64,
+    versions: u64,
 }
 
 #[derive(Debug, Default)]
@@ -128,6 +130,12 @@ impl Keys<Slot> for KeysInLog<'_> {
 }
 
 impl KeyIndex {
+    /// Estimates the memory of the slots, the histories and the log's superseded marks, spare capacity included.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let histories = (self.histories.lists.len() - self.histories.free.len()) as u64;
+        20 * self.keys + 64 * histories + 48 * (self.versions - self.keys)
+    }
+
     fn keys<'a>(&'a self, log: &'a Log) -> KeysInLog<'a> {
         KeysInLog { histories: &self.histories, log }
     }
@@ -172,6 +180,8 @@ impl KeyIndex {
         previous: Option<Revision>,
         log: &Log,
     ) {
+        self.versions += 1;
+        self.keys += u64::from(position.is_err());
         let position = match position {
             Ok(position) => position,
             Err(position) => {
@@ -193,12 +203,17 @@ impl KeyIndex {
     pub(super) fn forget(&mut self, key: &[u8], location: Location, log: &Log) {
         let Ok(position) = self.find(key, log) else { return };
         match self.slots.get(position).unpack() {
-            Unpacked::Only(place) if place.location() == location => self.slots.remove(position, key),
+            Unpacked::Only(place) if place.location() == location => {
+                self.slots.remove(position, key);
+                self.keys -= 1;
+                self.versions -= 1;
+            }
             Unpacked::Only(_) => {}
             Unpacked::Many(number) => {
                 let history = &mut self.histories.lists[number];
                 if let Some(i) = index_of(history, location) {
                     history.remove(i);
+                    self.versions -= 1;
                 }
                 if history.len() == 1 {
                     self.slots.set(position, Slot::only(history[0].place));

@@ -1,29 +1,29 @@
 //! The revision log: every change of every key in the order of revisions, as encoded records in chunks.
 //!
-//! Records are appended to one open chunk; a full chunk is sealed and from then on shared with readers
-//! without a copy. A record is found by its [`Location`], and locations are ordered as history is:
+//! Records are appended to one open chunk; a full chunk is sealed into a [`Block`], which is later written
+//! to a segment. A record is found by its [`Location`], and locations are ordered as history is:
 //! compaction rewrites a chunk under its own number and never moves a record past another.
 //!
 //! A record is *superseded* when a later change of the same key exists, and *dead* when in addition
-//! no permitted read can see it any more (`compaction` decides that). Dead records stay where they lie
-//! until half of their chunk is dead.
+//! no permitted read can see it any more (`compaction` decides that). Dead records stay in place
+//! until their chunk is rewritten.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kvorum_core::types::Revision;
 
-use super::op::KeyValue;
-use super::record::{Draft, Fields, Record};
+use super::block::{Block, BlockBuilder, ValueRef};
+use super::entry::Entry;
+use super::record::{Draft, DraftPut, Fields, Record};
 
-/// A chunk is sealed before it outgrows this, unless one record alone is larger.
+/// A chunk is sealed once its heads and values reach this size.
 /// Bounds what one slow reader of one value can pin, and what a rewrite does under the lock.
 /// Tests use small ones, so that short histories cross many.
 pub(super) const CHUNK_BYTES: usize = if cfg!(test) { 200 } else { 128 * 1024 };
 
 /// Where a record lies: the number of its chunk (41 bits) and the byte offset in it (22 bits;
-/// offsets stay below [`CHUNK_BYTES`], since a larger record lies alone at 0).
+/// offsets stay below [`CHUNK_BYTES`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location(u64);
 
@@ -61,72 +61,40 @@ pub(super) struct Superseded {
     pub(super) by: Revision,
 }
 
-#[derive(Debug)]
-pub(super) struct Chunk {
-    data: Data,
+struct Chunk {
+    /// `None` for the open chunk.
+    block: Option<Arc<Block>>,
     /// Revisions of the first and last record.
-    pub(super) first: Revision,
-    pub(super) last: Revision,
-    /// In the order in which it happened, so `by` never falls.
-    pub(super) superseded: Vec<Superseded>,
-    /// Offsets of the dead records, shared with checkpoints that are being written.
+    first: Revision,
+    last: Revision,
+    superseded: Vec<Superseded>,
+    /// Sorted offsets of the dead records, shared with checkpoints.
     dead: Arc<Vec<u32>>,
     dead_bytes: usize,
 }
 
-#[derive(Debug)]
-enum Data {
-    Open(Vec<u8>),
-    Sealed(Bytes),
+/// A chunk at one moment.
+pub(super) struct SharedChunk {
+    pub(super) block: Arc<Block>,
+    /// These records must never come back, because the change that ended one may already have left the log.
+    pub(super) dead: Arc<Vec<u32>>,
 }
 
-impl Chunk {
-    fn open(capacity: usize, first: Revision) -> Self {
-        Chunk {
-            data: Data::Open(Vec::with_capacity(capacity)),
-            first,
-            last: first,
-            superseded: Vec::new(),
-            dead: Arc::default(),
-            dead_bytes: 0,
-        }
-    }
-
-    fn bytes(&self) -> &[u8] {
-        match &self.data {
-            Data::Open(bytes) => bytes,
-            Data::Sealed(bytes) => bytes,
-        }
-    }
-
-    fn seal(&mut self) {
-        if let Data::Open(bytes) = &mut self.data {
-            self.data = Data::Sealed(Bytes::from(std::mem::take(bytes)));
-        }
-    }
-
-    /// The content, shared when it is sealed, copied when it may still grow.
-    fn share(&self) -> Bytes {
-        match &self.data {
-            Data::Open(bytes) => Bytes::copy_from_slice(bytes),
-            Data::Sealed(bytes) => bytes.clone(),
-        }
-    }
-}
-
-/// A chunk's content at one moment, to be walked without the lock.
+/// A chunk with its superseded records, to be read without the lock.
 pub(super) struct Part {
     pub(super) chunk: u64,
-    pub(super) data: Bytes,
+    pub(super) block: Arc<Block>,
+    pub(super) dead: Arc<Vec<u32>>,
     /// Sorted by offset.
-    pub(super) superseded: Vec<Superseded>,
+    superseded: Vec<Superseded>,
 }
 
 impl Part {
-    /// Every record with its offset and the revision that superseded it, if any did.
+    /// Returns each head that is not marked dead, with its offset and the revision that superseded it.
     pub(super) fn records(&self) -> impl Iterator<Item = (usize, Record<'_>, Option<Revision>)> {
         let mut superseded = self.superseded.iter().peekable();
-        records(&self.data).map(move |(offset, record)| {
+        self.block.live_heads(&self.dead).map(move |(offset, record)| {
+            while superseded.next_if(|entry| (entry.offset as usize) < offset).is_some() {}
             let by = superseded.next_if(|entry| entry.offset as usize == offset).map(|entry| entry.by);
             (offset, record, by)
         })
@@ -148,7 +116,7 @@ pub(super) fn records(data: &[u8]) -> impl Iterator<Item = (usize, Record<'_>)> 
 }
 
 /// Every record in the log was encoded by us or checked when it was restored.
-fn parse(bytes: &[u8]) -> Record<'_> {
+pub(super) fn parse(bytes: &[u8]) -> Record<'_> {
     Record::parse(bytes).expect("a record of the revision log is whole")
 }
 
@@ -156,85 +124,120 @@ pub(super) fn fields<'a>(record: &Record<'a>) -> Fields<'a> {
     record.fields().expect("a record of the revision log holds a key-value")
 }
 
-#[derive(Debug)]
+#[derive(Default)]
 pub(super) struct Log {
     /// Every chunk that holds a record, the open one last.
     chunks: BTreeMap<u64, Chunk>,
+    open: BlockBuilder,
     next_chunk: u64,
     /// Bytes of all records, and of the dead ones among them.
     bytes: u64,
     dead_bytes: u64,
+    /// Of the sealed chunks.
+    head_bytes: u64,
+    /// The sealed chunks that are not on disk.
+    unwritten: BTreeSet<u64>,
+    unwritten_bytes: u64,
 }
 
 impl Log {
-    pub(super) fn new() -> Self {
-        Log { chunks: BTreeMap::new(), next_chunk: 0, bytes: 0, dead_bytes: 0 }
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     pub(super) fn live_bytes(&self) -> u64 {
         self.bytes - self.dead_bytes
     }
 
+    /// Returns the bytes that are only in memory.
+    pub(super) fn unwritten_bytes(&self) -> u64 {
+        self.unwritten_bytes + self.open.len() as u64
+    }
+
+    /// Returns the memory that the heads and the chunk table take.
+    pub(super) fn index_bytes(&self) -> u64 {
+        self.head_bytes + (self.chunks.len() * (2 * size_of::<Chunk>() + size_of::<Block>())) as u64
+    }
+
     pub(super) fn append(&mut self, draft: &Draft<'_>) -> Location {
-        let len = draft.encoded_len();
-        let number = self.chunk_with_room(len, draft.stamp.main);
-        let chunk = self.chunks.get_mut(&number).expect("the open chunk exists");
-        let Data::Open(bytes) = &mut chunk.data else { unreachable!("the chunk with room is open") };
-        let location = Location::new(number, bytes.len());
-        draft.encode(bytes);
-        chunk.last = draft.stamp.main;
-        self.bytes += len as u64;
+        let value = draft.put.map_or(&[][..], |put| put.value);
+        self.push(draft.stamp.main, value, |value, out| {
+            Draft { put: draft.put.map(|put| DraftPut { value, ..put }), ..*draft }.encode(out);
+        })
+    }
+
+    /// Appends a full record whose fields have been validated.
+    pub(super) fn append_record(&mut self, record: &Record<'_>) -> Location {
+        self.push(record.stamp.main, fields(record).value, |value, out| record.encode_with_value(value, out))
+    }
+
+    fn push(
+        &mut self,
+        revision: Revision,
+        value: &[u8],
+        encode: impl FnOnce(&[u8], &mut Vec<u8>),
+    ) -> Location {
+        let before = self.open.len();
+        if before == 0 {
+            self.add_chunk(None, revision, revision);
+        }
+        let mut chunk = self.chunks.last_entry().expect("the open chunk exists");
+        chunk.get_mut().last = revision;
+        let location = Location::new(*chunk.key(), self.open.push(value, encode));
+        self.bytes += (self.open.len() - before) as u64;
+        if self.open.len() >= CHUNK_BYTES {
+            self.seal();
+        }
         location
     }
 
-    fn chunk_with_room(&mut self, len: usize, revision: Revision) -> u64 {
-        if let Some(mut last) = self.chunks.last_entry() {
-            match &last.get().data {
-                Data::Open(bytes) if bytes.len() + len <= CHUNK_BYTES => return *last.key(),
-                _ => last.get_mut().seal(),
-            }
-        }
-        let number = self.next_chunk;
-        self.next_chunk += 1;
-        self.chunks.insert(number, Chunk::open(len.max(CHUNK_BYTES), revision));
-        number
-    }
-
-    /// Appends a whole chunk of records that were checked, at restore.
-    pub(super) fn append_chunk(&mut self, data: Bytes, first: Revision, last: Revision) -> u64 {
+    /// Appends a stored block and returns the number of its chunk.
+    pub(super) fn append_block(&mut self, block: Arc<Block>, first: Revision, last: Revision) -> u64 {
         self.seal();
-        let number = self.next_chunk;
-        self.next_chunk += 1;
-        self.bytes += data.len() as u64;
-        let chunk = Chunk {
-            data: Data::Sealed(data),
-            first,
-            last,
-            superseded: Vec::new(),
-            dead: Arc::default(),
-            dead_bytes: 0,
-        };
-        self.chunks.insert(number, chunk);
-        number
+        self.bytes += block.len() as u64;
+        self.head_bytes += block.heads.len() as u64;
+        self.add_chunk(Some(block), first, last)
     }
 
-    /// Seals the open chunk, so that all that lies in the log now can be shared and rewritten.
+    fn add_chunk(&mut self, block: Option<Arc<Block>>, first: Revision, last: Revision) -> u64 {
+        let chunk = Chunk { block, first, last, superseded: Vec::new(), dead: Arc::default(), dead_bytes: 0 };
+        self.chunks.insert(self.next_chunk, chunk);
+        self.next_chunk += 1;
+        self.next_chunk - 1
+    }
+
+    /// Seals the open chunk, so that every record can be shared, written and rewritten.
     pub(super) fn seal(&mut self) {
-        if let Some(mut last) = self.chunks.last_entry() {
-            last.get_mut().seal();
+        let Some(mut chunk) = self.chunks.last_entry().filter(|_| self.open.len() > 0) else { return };
+        chunk.get_mut().block = Some(Arc::new(self.open.build()));
+        self.unwritten.insert(*chunk.key());
+        self.unwritten_bytes += self.open.len() as u64;
+        self.head_bytes += self.open.heads.len() as u64;
+        self.open.heads.clear();
+        self.open.values.clear();
+    }
+
+    /// Returns the oldest sealed block that is not on disk, after it has accounted for those that now are.
+    pub(super) fn next_unwritten(&mut self) -> Option<Arc<Block>> {
+        loop {
+            let block = self.block(self.chunk(*self.unwritten.first()?));
+            if block.extent().is_none() {
+                return Some(block);
+            }
+            self.unwritten.pop_first();
+            self.unwritten_bytes -= block.len() as u64;
         }
+    }
+
+    /// Shares a sealed chunk, or copies the open one.
+    fn block(&self, chunk: &Chunk) -> Arc<Block> {
+        chunk.block.clone().unwrap_or_else(|| Arc::new(self.open.build()))
     }
 
     fn chunk(&self, number: u64) -> &Chunk {
         self.chunks.get(&number).expect("a location in the index leads to a chunk")
     }
 
+    /// Returns the head at a location.
     pub(super) fn record(&self, at: Location) -> Record<'_> {
-        parse(&self.chunk(at.chunk()).bytes()[at.offset()..])
+        let block = self.chunk(at.chunk()).block.as_ref();
+        parse(&block.map_or(&self.open.heads[..], |block| &block.heads)[at.offset()..])
     }
 
     pub(super) fn key(&self, at: Location) -> &[u8] {
@@ -245,34 +248,23 @@ impl Log {
         fields(&self.record(at))
     }
 
-    /// The key-value at `at`, sharing the chunk's memory when it is sealed.
-    pub(super) fn key_value(&self, at: Location) -> KeyValue {
-        self.cut(at, |fields, whole| fields.cut(whole))
-    }
-
-    /// The same without the value.
-    pub(super) fn key_value_head(&self, at: Location) -> KeyValue {
-        self.cut(at, |fields, whole| fields.cut_head(whole))
-    }
-
-    fn cut(&self, at: Location, cut: impl Fn(Fields<'_>, &Bytes) -> KeyValue) -> KeyValue {
-        match &self.chunk(at.chunk()).data {
-            Data::Sealed(whole) => cut(fields(&parse(&whole[at.offset()..])), whole),
-            Data::Open(bytes) => {
-                let record = parse(&bytes[at.offset()..]);
-                let body = Bytes::copy_from_slice(record.body);
-                let copied = Record { body: &body, ..record };
-                cut(fields(&copied), &body)
-            }
+    /// Returns a reference to a record that outlives the lock.
+    pub(super) fn entry(&self, at: Location) -> Entry {
+        if let Some(block) = &self.chunk(at.chunk()).block {
+            return Entry { block: Arc::clone(block), offset: at.offset() };
         }
+        let heads = &self.open.heads[at.offset()..];
+        let head = parse(heads);
+        let value = ValueRef::of(&head).range();
+        let block = Block::in_memory(&heads[..head.len], &self.open.values[value.clone()], value.start);
+        Entry { block: Arc::new(block), offset: 0 }
     }
 
     /// Whether the record was written at `revision` or before.
     /// Most answers come from the chunk's bounds, without touching the record.
     pub(super) fn is_at_most(&self, at: Location, revision: Revision) -> bool {
         let chunk = self.chunk(at.chunk());
-        chunk.last <= revision
-            || (chunk.first <= revision && parse(&chunk.bytes()[at.offset()..]).stamp.main <= revision)
+        chunk.last <= revision || (chunk.first <= revision && self.record(at).stamp.main <= revision)
     }
 
     pub(super) fn supersede(&mut self, at: Location, by: Revision) {
@@ -298,93 +290,63 @@ impl Log {
         superseded.sort_unstable();
         // A record is superseded once; a second entry could only come from a broken log.
         assert!(superseded.windows(2).all(|pair| pair[0].offset != pair[1].offset));
-        Some(Part { chunk: number, data: chunk.share(), superseded })
+        Some(Part { chunk: number, block: self.block(chunk), dead: Arc::clone(&chunk.dead), superseded })
     }
 
-    /// Counts a record as dead.
+    /// Marks a record as dead.
     pub(super) fn bury(&mut self, at: Location) {
-        let chunk = self.chunks.get_mut(&at.chunk()).expect("a dead record's chunk is still there");
-        let len = parse(&chunk.bytes()[at.offset()..]).len;
-        Arc::make_mut(&mut chunk.dead).push(at.offset() as u32);
+        let head = self.record(at);
+        let len = head.len + ValueRef::of(&head).range().len();
+        let chunk = self.chunks.get_mut(&at.chunk()).expect("the record's chunk exists");
+        let (dead, offset) = (Arc::make_mut(&mut chunk.dead), at.offset() as u32);
+        dead.insert(dead.partition_point(|other| *other < offset), offset);
         chunk.dead_bytes += len;
         self.dead_bytes += len as u64;
     }
 
-    /// Whether so much of a chunk is dead that it is worth rewriting.
-    pub(super) fn is_sparse(&self, number: u64) -> bool {
-        self.chunks.get(&number).is_some_and(|chunk| chunk.dead_bytes * 2 >= chunk.bytes().len())
+    /// Returns the sealed chunks from `number` on, each with its dead bytes.
+    pub(super) fn sealed_from(&self, number: u64) -> impl Iterator<Item = (u64, &Block, usize)> {
+        self.chunks
+            .range(number..)
+            .filter_map(|(number, chunk)| Some((*number, chunk.block.as_deref()?, chunk.dead_bytes)))
     }
 
-    /// What a sealed chunk comes to without the records that `is_dead` names (by offset).
-    pub(super) fn rewritten(&self, number: u64, is_dead: impl Fn(usize) -> bool) -> Rewritten {
-        let chunk = self.chunk(number);
-        let old = chunk.bytes();
-        let mut data = Vec::with_capacity(old.len() - chunk.dead_bytes);
-        let mut moved = Vec::new();
-        for (offset, record) in records(old) {
-            if !is_dead(offset) {
-                moved.push((Location::new(number, offset), Location::new(number, data.len())));
-                data.extend_from_slice(&old[offset..offset + record.len]);
-            }
-        }
-        Rewritten { number, data, moved }
+    /// Returns a sealed chunk, if it still exists.
+    pub(super) fn share_one(&self, number: u64) -> Option<SharedChunk> {
+        let chunk = self.chunks.get(&number)?;
+        Some(SharedChunk { block: chunk.block.clone()?, dead: Arc::clone(&chunk.dead) })
     }
 
-    /// Puts a rewritten chunk in the place of the old one.
-    pub(super) fn install(&mut self, rewritten: Rewritten) {
-        let Rewritten { number, data, moved } = rewritten;
-        let chunk = self.chunks.get_mut(&number).expect("the chunk that was rewritten is there");
-        chunk.superseded.retain_mut(|entry| {
-            let found = moved.binary_search_by_key(&(entry.offset as usize), |(from, _)| from.offset());
-            found.is_ok_and(|i| {
-                entry.offset = moved[i].1.offset() as u32;
-                true
-            })
-        });
-        self.bytes -= (chunk.bytes().len() - data.len()) as u64;
+    /// Replaces a sealed chunk by its live records. `moved` has the old and new offset of each, in order.
+    pub(super) fn replace(&mut self, number: u64, block: Block, moved: &[(usize, usize)]) {
+        let mut chunk = self.chunks.remove(&number).expect("the rewritten chunk exists");
+        let old = chunk.block.take().expect("the rewritten chunk is sealed");
+        self.bytes = self.bytes - old.len() as u64 + block.len() as u64;
+        self.head_bytes = self.head_bytes - old.heads.len() as u64 + block.heads.len() as u64;
         self.dead_bytes -= chunk.dead_bytes as u64;
-        chunk.dead = Arc::default();
-        chunk.dead_bytes = 0;
-        if data.is_empty() {
-            self.chunks.remove(&number);
-        } else {
-            chunk.data = Data::Sealed(Bytes::from(data));
+        if self.unwritten.remove(&number) {
+            self.unwritten_bytes -= old.len() as u64;
         }
+        if moved.is_empty() {
+            return;
+        }
+        if block.extent().is_none() {
+            self.unwritten.insert(number);
+            self.unwritten_bytes += block.len() as u64;
+        }
+        let relocate = |entry: &Superseded| {
+            let at = moved.binary_search_by_key(&(entry.offset as usize), |(from, _)| *from).ok()?;
+            Some(Superseded { offset: moved[at].1 as u32, by: entry.by })
+        };
+        let superseded = chunk.superseded.iter().filter_map(relocate).collect();
+        let block = Some(Arc::new(block));
+        self.chunks.insert(number, Chunk { block, superseded, dead: Arc::default(), dead_bytes: 0, ..chunk });
     }
 
-    /// Every chunk at this moment.
-    pub(super) fn share(&self) -> Vec<SharedChunk> {
-        let share = |chunk: &Chunk| SharedChunk { data: chunk.share(), dead: Arc::clone(&chunk.dead) };
+    /// Seals the open chunk and returns all chunks.
+    pub(super) fn share(&mut self) -> Vec<SharedChunk> {
+        self.seal();
+        let share = |chunk: &Chunk| SharedChunk { block: self.block(chunk), dead: Arc::clone(&chunk.dead) };
         self.chunks.values().map(share).collect()
-    }
-}
-
-/// A chunk without its dead records, before it takes the old one's place.
-pub(super) struct Rewritten {
-    number: u64,
-    data: Vec<u8>,
-    /// Of each record that stays, in order: where it lay, and where it will lie.
-    pub(super) moved: Vec<(Location, Location)>,
-}
-
-/// A chunk's content at one moment, with what is dead in it.
-pub(super) struct SharedChunk {
-    data: Bytes,
-    dead: Arc<Vec<u32>>,
-}
-
-impl SharedChunk {
-    /// The records that are not dead. Dead ones must not come back: the change that ended such a record may have
-    /// left the log already.
-    pub(super) fn living(&self) -> Bytes {
-        if self.dead.is_empty() {
-            return self.data.clone();
-        }
-        let dead: HashSet<usize> = self.dead.iter().map(|offset| *offset as usize).collect();
-        let mut living = Vec::with_capacity(self.data.len());
-        for (offset, record) in records(&self.data).filter(|(offset, _)| !dead.contains(offset)) {
-            living.extend_from_slice(&self.data[offset..offset + record.len]);
-        }
-        living.into()
     }
 }

@@ -1,10 +1,9 @@
 //! The key space with its history: revisions, reads at any of them, transactions, compaction, events.
-//! Pure: no clock, no randomness, no I/O, no async.
-
+//! Results depend on no clock and no randomness.
 //!
-//! `op` says what can be asked. `store` is the handle; `range`, `txn`, `write_txn` answer, `effort` tells which write will take long; `events` and `hash` walk
-//! history; `compaction` gives history up. Below them lie the `log` of encoded `record`s and the `key_index` (`ordered`) over it,
-//! the seam behind which the log may move to disk.
+//! `op` defines the requests and `store` is the handle. `range`, `txn` and `write_txn` run requests, `events` and
+//! `hash` walk the history, and `compaction` discards it. Below them, `key_index` maps keys to the `log` of
+//! `record`s. The log keeps keys and revisions in memory and values on disk (`block`).
 
 mod op;
 mod store;
@@ -15,19 +14,30 @@ mod effort;
 mod events;
 mod hash;
 mod compaction;
+mod rewrite;
 mod frozen;
+mod manifest;
+mod rebuilt;
 mod key_index;
 mod ordered;
 mod log;
+mod block;
+mod entry;
 mod record;
 mod revision;
 
 pub(crate) use effort::SOON_DONE_KEYS;
+#[doc(hidden)]
+pub use entry::Entry;
 pub use events::History;
+pub(crate) use frozen::Frozen;
 #[doc(hidden)]
 pub use frozen::StoredRecord;
-pub(crate) use frozen::{Frozen, Rebuilt};
 pub use hash::HashKv;
+pub(crate) use manifest::Manifest;
+#[doc(hidden)]
+pub use range::PlannedRange;
+pub(crate) use rebuilt::Rebuilt;
 pub(crate) use store::WriteError;
 pub use store::{Error, Store};
 pub(crate) use write_txn::WriteTxn;

@@ -5,11 +5,12 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
 use kvorum_core::types::{LeaseId, Revision};
 
+use super::entry::Entry;
 use super::key_index::Place;
 use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, Sort, SortTarget};
+use super::record::Fields;
 use super::store::{Error, Pin, Space, Store};
 
 /// Keys looked at under one hold of the lock: some 100 microseconds.
@@ -28,6 +29,11 @@ pub(super) trait View {
         at: Revision,
         visit: Visit<'_>,
     ) -> Option<Box<[u8]>>;
+
+    /// Runs disk I/O without the store's lock.
+    fn unlocked<T>(&mut self, read: impl FnOnce() -> T) -> T {
+        read()
+    }
 
     /// Shows every key of `range` that exists at `at`, in order, until `visit` breaks off.
     fn scan(&mut self, range: &KeyRange, at: Revision, visit: Visit<'_>) {
@@ -153,8 +159,51 @@ pub(super) enum Count {
     Met,
 }
 
-/// Answers a read.
+/// The result of a range before its values are read.
+pub struct PlannedRange {
+    pub revision: Revision,
+    pub entries: Vec<Entry>,
+    pub count: i64,
+    pub more: bool,
+    pub keys_only: bool,
+    /// etcd serves `keys_only` from its index, which has no leases, unless it sorts by value.
+    has_leases: bool,
+}
+
+impl PlannedRange {
+    /// Returns an entry as the response shows it, but without its value.
+    pub fn head(&self, entry: &Entry) -> KeyValue {
+        let kv = entry.head();
+        KeyValue { lease: if self.has_leases { kv.lease } else { LeaseId(0) }, ..kv }
+    }
+
+    /// Reads the values. May wait for the disk.
+    pub fn load(&self) -> Result<RangeResult, Error> {
+        Ok(self.with(if self.keys_only { self.heads() } else { Entry::load(&self.entries)? }))
+    }
+
+    /// Like [`Self::load`], but returns `None` if it would wait for the disk or fail.
+    pub fn load_cached(&self) -> Option<RangeResult> {
+        Some(self.with(if self.keys_only { self.heads() } else { Entry::load_cached(&self.entries)? }))
+    }
+
+    fn heads(&self) -> Vec<KeyValue> {
+        self.entries.iter().map(|entry| self.head(entry)).collect()
+    }
+
+    fn with(&self, kvs: Vec<KeyValue>) -> RangeResult {
+        RangeResult { revision: self.revision, kvs, count: self.count, more: self.more }
+    }
+}
+
+/// Runs a range.
 pub(super) fn range(view: &mut impl View, op: &RangeOp, count: Count) -> Result<RangeResult, Error> {
+    let planned = plan(view, op, count)?;
+    view.unlocked(|| planned.load())
+}
+
+/// Finds the entries of a range. Reads the disk only to sort several keys by value.
+pub(super) fn plan(view: &mut impl View, op: &RangeOp, count: Count) -> Result<PlannedRange, Error> {
     let now = view.revision();
     let at = if op.revision.0 <= 0 { now } else { op.revision };
     if at > now {
@@ -163,41 +212,37 @@ pub(super) fn range(view: &mut impl View, op: &RangeOp, count: Count) -> Result<
     if at < view.compacted() {
         return Err(Error::Compacted);
     }
-    let (mut kvs, count) = fetch(view, op, at, count);
-    kvs.retain(|kv| passes(op, kv));
-    if let Some(sort) = op.sort {
-        sort_by(&mut kvs, sort);
+    let (mut entries, count) = fetch(view, op, at, count);
+    if let Some(sort) = op.sort.filter(|sort| entries.len() > 1 && !is_key_order(*sort)) {
+        view.unlocked(|| sort_by(&mut entries, sort))?;
     }
-    let more = op.limit > 0 && kvs.len() as u64 > op.limit as u64;
+    let more = op.limit > 0 && entries.len() as u64 > op.limit as u64;
     if more {
-        kvs.truncate(op.limit as usize);
+        entries.truncate(op.limit as usize);
     }
-    if op.keys_only {
-        kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
-    }
-    Ok(RangeResult { revision: now, kvs, count, more })
+    let has_leases = !op.keys_only || op.sort.is_some_and(|sort| sort.target == SortTarget::Value);
+    Ok(PlannedRange { revision: now, entries, count, more, keys_only: op.keys_only, has_leases })
 }
 
-/// The keys to answer from, one more than the limit if there are so many, and the count.
-fn fetch(view: &mut impl View, op: &RangeOp, at: Revision, counted: Count) -> (Vec<KeyValue>, i64) {
-    let mut kvs = Vec::new();
-    let mut count = 0;
-    let wanted = wanted(op);
+/// Returns the entries that pass the filters, up to one more than the limit, and the count.
+fn fetch(view: &mut impl View, op: &RangeOp, at: Revision, counted: Count) -> (Vec<Entry>, i64) {
+    let (mut entries, mut count) = (Vec::new(), 0);
+    let (wanted, has_filter) = (wanted(op), has_filter(op));
     let ends_early = counted == Count::Met && !op.count_only;
-    let is_sorted_by_value = op.sort.is_some_and(|sort| sort.target == SortTarget::Value);
     view.scan(&op.range, at, &mut |space, place| {
         count += 1;
-        if kvs.len() < wanted {
-            kvs.push(if op.keys_only && !is_sorted_by_value {
-                // etcd answers this from its index, which knows no leases.
-                KeyValue { lease: LeaseId(0), ..space.log.key_value_head(place.location()) }
-            } else {
-                space.log.key_value(place.location())
-            });
+        if entries.len() < wanted && (!has_filter || passes(op, &space.log.fields(place.location()))) {
+            entries.push(space.log.entry(place.location()));
         }
-        if ends_early && kvs.len() == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if ends_early && entries.len() == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
-    (kvs, count)
+    (entries, count)
+}
+
+fn has_filter(op: &RangeOp) -> bool {
+    [op.min_mod_revision, op.max_mod_revision, op.min_create_revision, op.max_create_revision]
+        .iter()
+        .any(|revision| revision.0 != 0)
 }
 
 /// How many keys must be fetched: all of them when they are to be filtered, or sorted before the limit cuts.
@@ -205,11 +250,8 @@ fn wanted(op: &RangeOp) -> usize {
     if op.count_only {
         return 0;
     }
-    let has_filter =
-        [op.min_mod_revision, op.max_mod_revision, op.min_create_revision, op.max_create_revision]
-            .iter()
-            .any(|revision| revision.0 != 0);
-    if op.limit <= 0 || has_filter || op.sort.is_some_and(|sort| !sort.after_limit && !is_key_order(sort)) {
+    if op.limit <= 0 || has_filter(op) || op.sort.is_some_and(|sort| !sort.after_limit && !is_key_order(sort))
+    {
         return usize::MAX;
     }
     usize::try_from(op.limit).map_or(usize::MAX, |limit| limit.saturating_add(1))
@@ -219,27 +261,28 @@ fn is_key_order(sort: Sort) -> bool {
     sort.target == SortTarget::Key && !sort.descending
 }
 
-fn passes(op: &RangeOp, kv: &KeyValue) -> bool {
+fn passes(op: &RangeOp, fields: &Fields<'_>) -> bool {
     let is_within = |revision: Revision, min: Revision, max: Revision| {
         (min.0 == 0 || revision >= min) && (max.0 == 0 || revision <= max)
     };
-    is_within(kv.mod_revision, op.min_mod_revision, op.max_mod_revision)
-        && is_within(kv.create_revision, op.min_create_revision, op.max_create_revision)
+    is_within(fields.modified, op.min_mod_revision, op.max_mod_revision)
+        && is_within(fields.create, op.min_create_revision, op.max_create_revision)
 }
 
 /// Stable, so equals stay in key order also when descending, as short answers of etcd do.
-fn sort_by(kvs: &mut [KeyValue], sort: Sort) {
-    if is_key_order(sort) {
-        return;
+fn sort_by(entries: &mut Vec<Entry>, sort: Sort) -> Result<(), Error> {
+    let sign = if sort.descending { -1 } else { 1 };
+    match sort.target {
+        SortTarget::Key => entries.reverse(),
+        SortTarget::Version => entries.sort_by_cached_key(|entry| sign * i128::from(entry.fields().version)),
+        SortTarget::Create => entries.sort_by_cached_key(|entry| sign * i128::from(entry.fields().create.0)),
+        SortTarget::Mod => entries.sort_by_cached_key(|entry| sign * i128::from(entry.fields().modified.0)),
+        SortTarget::Value => {
+            let values = Entry::load(entries)?.into_iter().map(|kv| kv.value);
+            let mut pairs: Vec<_> = values.zip(entries.drain(..)).collect();
+            pairs.sort_by(|(a, _), (b, _)| if sort.descending { b.cmp(a) } else { a.cmp(b) });
+            entries.extend(pairs.into_iter().map(|(_, entry)| entry));
+        }
     }
-    kvs.sort_by(|a, b| {
-        let order = match sort.target {
-            SortTarget::Key => a.key.cmp(&b.key),
-            SortTarget::Version => a.version.cmp(&b.version),
-            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
-            SortTarget::Value => a.value.cmp(&b.value),
-        };
-        if sort.descending { order.reverse() } else { order }
-    });
+    Ok(())
 }

@@ -4,7 +4,8 @@
 //! record = varint main, varint (sub * 2 + 1 if it is a tombstone), varint length of body, body
 //! body   = protobuf mvccpb.KeyValue, fields in order, zero fields left out; a tombstone's holds the key only
 //! ```
-//! The body is byte for byte what etcd keeps in its bucket `key`, so hashes and exports use it as it lies.
+//! The body is byte for byte what etcd keeps in its bucket `key`. The log stores the record as a *head*, in which
+//! a reference takes the place of the value (see `block`).
 
 use bytes::{BufMut, Bytes};
 use kvorum_core::types::{LeaseId, Revision};
@@ -28,6 +29,7 @@ pub(super) struct Draft<'a> {
     pub(super) put: Option<DraftPut<'a>>,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct DraftPut<'a> {
     pub(super) create: Revision,
     pub(super) version: i64,
@@ -41,7 +43,6 @@ impl Draft<'_> {
     }
 
     fn body_len(&self) -> usize {
-        let bytes_len = |len: usize| if len == 0 { 0 } else { 1 + encoded_len_varint(len as u64) + len };
         let int_len = |n: i64| if n == 0 { 0 } else { 1 + encoded_len_varint(n as u64) };
         let put_len = self.put.as_ref().map_or(0, |put| {
             int_len(put.create.0)
@@ -51,15 +52,6 @@ impl Draft<'_> {
                 + int_len(put.lease.0)
         });
         bytes_len(self.key.len()) + put_len
-    }
-
-    /// Length of the whole record in bytes.
-    pub(super) fn encoded_len(&self) -> usize {
-        let body = self.body_len();
-        encoded_len_varint(self.stamp.main.0 as u64)
-            + encoded_len_varint(self.marks())
-            + encoded_len_varint(body as u64)
-            + body
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -75,6 +67,10 @@ impl Draft<'_> {
             put_int(out, LEASE, put.lease.0);
         }
     }
+}
+
+fn bytes_len(len: usize) -> usize {
+    if len == 0 { 0 } else { 1 + encoded_len_varint(len as u64) + len }
 }
 
 fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
@@ -123,6 +119,29 @@ impl<'a> Record<'a> {
         take_bytes(&mut { self.body }, KEY)
     }
 
+    /// Returns the encoded fields before and after the value.
+    fn around_value(&self) -> Option<(&'a [u8], &'a [u8])> {
+        let mut rest = self.body;
+        take_bytes(&mut rest, KEY)?;
+        for tag in [CREATE, MOD, VERSION] {
+            take_int(&mut rest, tag)?;
+        }
+        let before = &self.body[..self.body.len() - rest.len()];
+        take_bytes(&mut rest, VALUE)?;
+        Some((before, rest))
+    }
+
+    /// Encodes this record with another value. Converts a full record to a head, and back.
+    pub(super) fn encode_with_value(&self, value: &[u8], out: &mut Vec<u8>) {
+        let (before, after) = self.around_value().expect("the record was validated");
+        encode_varint(self.stamp.main.0 as u64, out);
+        encode_varint(u64::from(self.stamp.sub) << 1 | u64::from(self.tombstone), out);
+        encode_varint((before.len() + bytes_len(value.len()) + after.len()) as u64, out);
+        out.extend_from_slice(before);
+        put_bytes(out, VALUE, value);
+        out.extend_from_slice(after);
+    }
+
     /// The body's fields; None when it is not one that [`Draft::encode`] wrote.
     pub(super) fn fields(&self) -> Option<Fields<'a>> {
         let mut rest = self.body;
@@ -151,12 +170,7 @@ pub(super) struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    /// The key-value with its bytes cut out of `whole`, in which these fields lie.
-    pub(super) fn cut(&self, whole: &Bytes) -> KeyValue {
-        KeyValue { value: cut(whole, self.value), ..self.cut_head(whole) }
-    }
-
-    /// The same without value and lease, as etcd answers when only keys are wanted.
+    /// Returns the key-value without its value. The key is a slice of `whole`, which holds these fields.
     pub(super) fn cut_head(&self, whole: &Bytes) -> KeyValue {
         KeyValue {
             key: cut(whole, self.key),

@@ -7,30 +7,43 @@
 //! Lock order: trimming, space, pins.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, OnceLock};
 
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_storage::segments::Segments;
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use super::compaction::Trim;
+use super::entry::Entry;
 use super::hash::HashKv;
 use super::key_index::{KeyIndex, Place};
 use super::log::Log;
 use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
-use super::range::{self, Count, PinnedView};
+use super::range::{self, Count, PinnedView, PlannedRange};
 use super::txn;
 use super::write_txn::WriteTxn;
 
 /// What an empty store counts as, one page: etcdctl divides by the size, and etcd's is never 0.
 const EMPTY_BYTES: u64 = 4096;
 
-/// Why the key space refuses a read or a compaction; the same on every member. Texts are etcd's.
+/// Why the key space refuses a read or a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("required revision has been compacted")]
     Compacted,
     #[error("required revision is a future revision")]
     FutureRevision,
+    /// A value is corrupt or unreadable on this member, which is about to stop.
+    #[error("cannot read a value from this member's disk")]
+    Storage,
+}
+
+/// The segments keep the cause of a failed read.
+impl From<io::Error> for Error {
+    fn from(_: io::Error) -> Self {
+        Error::Storage
+    }
 }
 
 /// Why a write is refused.
@@ -53,6 +66,7 @@ pub struct Store {
 
 struct Shared {
     space: RwLock<Space>,
+    segments: OnceLock<Arc<Segments>>,
     /// Held through one step of trimming. Comes before both other locks.
     trimming: Mutex<()>,
     pins: Mutex<Pins>,
@@ -81,7 +95,7 @@ pub(super) struct Space {
 impl Space {
     pub(super) fn new() -> Self {
         Space {
-            log: Log::new(),
+            log: Log::default(),
             index: KeyIndex::default(),
             revision: Revision(1),
             compacted: Revision(-1),
@@ -132,7 +146,7 @@ impl Store {
     pub(crate) fn new() -> Self {
         let space = RwLock::new(Space::new());
         let (trimming, pins, changed) = (Mutex::default(), Mutex::default(), Condvar::new());
-        Store { shared: Arc::new(Shared { space, trimming, pins, changed }) }
+        Store { shared: Arc::new(Shared { space, segments: OnceLock::new(), trimming, pins, changed }) }
     }
 
     /// Revision of the last write; 1 in a new store.
@@ -150,9 +164,34 @@ impl Store {
         self.read().key_count
     }
 
-    /// Bytes of all records, the dead ones among them included, and of the store itself.
+    /// Returns the size of the segment files plus the records that are only in memory, dead records included.
     pub fn size_in_bytes(&self) -> u64 {
-        EMPTY_BYTES + self.read().log.bytes()
+        EMPTY_BYTES
+            + self.shared.segments.get().map_or(0, |segments| segments.bytes())
+            + self.unwritten_bytes()
+    }
+
+    /// Returns the size of the records that are only in memory.
+    #[doc(hidden)]
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.read().log.unwritten_bytes()
+    }
+
+    /// Estimates the memory that the store needs even when all values are on disk.
+    #[doc(hidden)]
+    pub fn index_bytes(&self) -> u64 {
+        let space = self.read();
+        space.log.index_bytes() + space.index.memory_bytes()
+    }
+
+    /// Counts these segments in the store's size.
+    pub(crate) fn attach(&self, segments: &Arc<Segments>) {
+        self.shared.segments.get_or_init(|| Arc::clone(segments));
+    }
+
+    /// Returns whether a compaction is still being carried out.
+    pub(crate) fn is_compacting(&self) -> bool {
+        !self.read().trims.is_empty()
     }
 
     /// Bytes of the records that a read or a watcher can still ask for.
@@ -165,7 +204,7 @@ impl Store {
     /// # Errors
     /// [`Error::Compacted`] and [`Error::FutureRevision`] for the revision asked for.
     pub fn range(&self, op: &RangeOp) -> Result<RangeResult, Error> {
-        self.range_with(op, Count::All)
+        self.plan_range(op)?.load()
     }
 
     /// The same, but keys behind the answer are not looked at, and so not counted: for reading a range piece by
@@ -174,14 +213,26 @@ impl Store {
     /// # Errors
     /// As [`Store::range`].
     pub fn range_piece(&self, op: &RangeOp) -> Result<RangeResult, Error> {
-        self.range_with(op, Count::Met)
+        self.plan_range_piece(op)?.load()
     }
 
-    fn range_with(&self, op: &RangeOp, count: Count) -> Result<RangeResult, Error> {
+    /// Like [`Store::range`], but leaves the values unread.
+    #[doc(hidden)]
+    pub fn plan_range(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
+        self.plan(op, Count::All)
+    }
+
+    /// Like [`Store::range_piece`], but leaves the values unread.
+    #[doc(hidden)]
+    pub fn plan_range_piece(&self, op: &RangeOp) -> Result<PlannedRange, Error> {
+        self.plan(op, Count::Met)
+    }
+
+    fn plan(&self, op: &RangeOp, count: Count) -> Result<PlannedRange, Error> {
         if let KeyRange::One(_) = op.range {
-            return range::range(&mut &*self.read(), op, count);
+            return range::plan(&mut &*self.read(), op, count);
         }
-        self.at_one_revision(|view| range::range(view, op, count))
+        self.at_one_revision(|view| range::plan(view, op, count))
     }
 
     /// Runs a transaction that holds reads only, all of it at one revision.
@@ -205,11 +256,17 @@ impl Store {
 
     /// The key as it was at `revision`; None when it did not exist, or when that is not known any more.
     pub fn get_at(&self, key: &[u8], revision: Revision) -> Option<KeyValue> {
+        Entry::load(&[self.find_at(key, revision)?]).ok()?.pop()
+    }
+
+    /// Like [`Store::get_at`], but leaves the value unread, so that the caller sees a failed read.
+    #[doc(hidden)]
+    pub fn find_at(&self, key: &[u8], revision: Revision) -> Option<Entry> {
         let space = self.read();
         if revision < space.compacted {
             return None;
         }
-        space.find(key, revision).map(|place| space.log.key_value(place.location()))
+        space.find(key, revision).map(|place| space.log.entry(place.location()))
     }
 
     /// Visits every live key that has a lease.
@@ -279,9 +336,10 @@ impl Store {
     /// Puts a restored key space in the place of this one; all handles stay valid.
     pub(super) fn replace(&self, mut restored: Space) {
         let _trimming = self.trimming();
+        // The old space is freed outside the lock.
         self.alter(|space| {
             restored.epoch = space.epoch + 1;
-            *space = restored;
+            std::mem::swap(space, &mut restored);
         });
         self.compaction_decided();
     }

@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_storage::Checkpoints;
+use kvorum_storage::fs_forgetful::Forgetful;
+use kvorum_storage::segments::Segments;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -104,13 +107,13 @@ fn history(store: &Store, range: &KeyRange, from: Revision, limit: usize) -> Res
 }
 
 fn records(store: &Store) -> u64 {
-    store.freeze().pieces().map(|(_, records)| records).sum()
+    store.freeze().pieces().map(|piece| piece.unwrap().1).sum()
 }
 
 fn rebuilt(store: &Store) -> Rebuilt {
     let frozen = store.freeze();
     let mut rebuilt = Rebuilt::new(frozen.revision, frozen.compacted, frozen.hashes.clone()).unwrap();
-    for (piece, records) in frozen.pieces() {
+    for (piece, records) in frozen.pieces().map(Result::unwrap) {
         assert_eq!(rebuilt.add_piece(piece), Ok(records));
     }
     rebuilt
@@ -186,6 +189,7 @@ fn compaction_keeps_what_a_read_at_it_sees() {
                 seen.push(format!("{main}{}", if place.is_tombstone() { "t" } else { "" }));
             }
         }
+        drop(space);
         seen.dedup();
         assert_eq!(seen.join(" "), left, "compacted at {compacted}");
         assert!(records(&store) >= left.split(' ').count() as u64);
@@ -457,6 +461,10 @@ enum Deed {
     Hash(Option<i64>),
     /// Goes on from a checkpoint of itself.
     Rebuild,
+    Flush,
+    Defragment,
+    /// Continues from its segments.
+    Reopen,
 }
 
 fn deed() -> impl Strategy<Value = Deed> {
@@ -470,19 +478,36 @@ fn deed() -> impl Strategy<Value = Deed> {
         4 => any_read().prop_map(|(op, revision)| Deed::Read(op, revision)),
         1 => option::of(offset()).prop_map(Deed::Hash),
         1 => Just(Deed::Rebuild),
+        3 => Just(Deed::Flush),
+        1 => Just(Deed::Defragment),
+        1 => Just(Deed::Reopen),
     ]
 }
 
-fn perform(store: &Store, model: &mut Model, deed: Deed) {
+fn segments() -> Segments {
+    let checkpoints = Checkpoints::open_on(std::sync::Arc::new(Forgetful::default()), "snap".as_ref(), 0);
+    checkpoints.unwrap().open_segments(Some(500)).unwrap()
+}
+
+fn reopened(store: &Store, segments: &Segments) -> Rebuilt {
+    let frozen = store.freeze();
+    let mut rebuilt = Rebuilt::new(frozen.revision, frozen.compacted, frozen.hashes.clone()).unwrap();
+    rebuilt.add_manifest(&frozen.store(segments).unwrap(), segments).unwrap();
+    rebuilt
+}
+
+fn perform(store: &Store, segments: &Segments, model: &mut Model, deed: Deed) {
     let now = model.revision().0;
     match deed {
         Deed::Write(op) => {
-            let twin = Store::new();
-            twin.install(rebuilt(store));
+            // Copying the store seals its open chunk, so only some writes are repeated on a copy.
+            let twin = (now % 4 == 0).then(Store::new).inspect(|twin| twin.install(rebuilt(store)));
             let answer = write(store, &op);
-            // A member where nobody waits for the answer comes to the same.
+            // A member that has no client waiting makes the same change.
             let change = |(_, revision, events)| (revision, events);
-            assert_eq!(write_for(false, &twin, &op).map(change), answer.clone().map(change));
+            if let Some(twin) = twin {
+                assert_eq!(write_for(false, &twin, &op).map(change), answer.clone().map(change));
+            }
             assert_eq!(answer, model.txn(&op));
         }
         Deed::Compact(offset) => {
@@ -507,6 +532,23 @@ fn perform(store: &Store, model: &mut Model, deed: Deed) {
         Deed::Hash(revision) => {
             let revision = Revision(revision.map_or(0, |offset| now + offset));
             assert_eq!(store.hash_kv(revision), model.hash_kv(revision).map(|hash| (hash, model.revision())));
+        }
+        Deed::Flush => store.write_chunks(segments, u64::MAX).unwrap(),
+        Deed::Defragment => {
+            store.defragment_memory().unwrap();
+            segments.seal().unwrap();
+            for usage in store.segment_usage().values() {
+                store.rewrite_chunks(&usage.chunks, Some(segments)).unwrap();
+            }
+            segments.remove_unused().unwrap();
+            assert_eq!(
+                segments.bytes(),
+                store.segment_usage().values().map(|usage| usage.live_bytes).sum::<u64>()
+            );
+        }
+        Deed::Reopen => {
+            store.finish_compaction();
+            store.install(reopened(store, segments));
         }
         Deed::Rebuild => {
             // A compaction that was not carried out when the checkpoint was taken leaves no hash of its own.
@@ -554,7 +596,7 @@ fn compare_all_history(store: &Store, model: &Model) {
 proptest! {
     // One fixed seed, so that every run is the same; PROPTEST_CASES and PROPTEST_RNG_SEED search further.
     #![proptest_config(ProptestConfig {
-        cases: 64,
+        cases: 128,
         rng_seed: RngSeed::Fixed(3),
         failure_persistence: None,
         ..ProptestConfig::default()
@@ -562,9 +604,9 @@ proptest! {
 
     #[test]
     fn the_store_answers_as_its_model(deeds in vec(deed(), 1..60)) {
-        let (store, mut model) = (Store::new(), Model::new());
+        let (store, segments, mut model) = (Store::new(), segments(), Model::new());
         for deed in deeds {
-            perform(&store, &mut model, deed);
+            perform(&store, &segments, &mut model, deed);
         }
         compare_all_history(&store, &model);
         store.finish_compaction();
@@ -572,14 +614,14 @@ proptest! {
     }
 
     #[test]
-    fn a_rebuilt_store_is_the_store(deeds in vec(deed(), 1..60)) {
-        let (store, mut model) = (Store::new(), Model::new());
+    fn a_rebuilt_store_is_the_store(deeds in vec(deed(), 1..60), from_segments: bool) {
+        let (store, segments, mut model) = (Store::new(), segments(), Model::new());
         for deed in deeds {
-            perform(&store, &mut model, deed);
+            perform(&store, &segments, &mut model, deed);
         }
         // Not trimmed: the checkpoint may hold dead records.
         let other = Store::new();
-        other.install(rebuilt(&store));
+        other.install(if from_segments { reopened(&store, &segments) } else { rebuilt(&store) });
         compare_all_history(&other, &model);
         prop_assert_eq!(other.key_count(), store.key_count());
         store.finish_compaction();

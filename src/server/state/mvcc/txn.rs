@@ -8,8 +8,10 @@ use std::ops::ControlFlow;
 
 use kvorum_core::types::Revision;
 
+use super::entry::Entry;
 use super::op::{Compare, CompareResult, CompareTarget, KeyValue, Op, OpResult, RangeOp, TxnOp, TxnResult};
 use super::range::{self, Count, View};
+use super::record::Fields;
 use super::store::{Error, WriteError};
 use super::write_txn::{IsAwaited, Leases, WriteTxn};
 
@@ -28,13 +30,13 @@ impl WriteTxn<'_> {
         leases: &dyn Leases,
         is_awaited: IsAwaited<'_>,
     ) -> Result<TxnResult, WriteError> {
-        let path = choose(self, op);
+        let path = choose(self, op)?;
         check(op, &mut path.iter(), &mut |step| match step {
             Op::Range(op) => Ok(check_range(self, op)?),
             Op::Put(op) => self.check_put(op, leases),
             Op::Delete(_) | Op::Txn(_) => Ok(()),
         })?;
-        let mut result = self.execute(op, &mut path.iter(), is_awaited);
+        let mut result = self.execute(op, &mut path.iter(), is_awaited)?;
         result.revision = self.revision();
         Ok(result)
     }
@@ -44,22 +46,22 @@ impl WriteTxn<'_> {
         op: &TxnOp,
         path: &mut std::slice::Iter<'_, bool>,
         is_awaited: IsAwaited<'_>,
-    ) -> TxnResult {
+    ) -> Result<TxnResult, Error> {
         let (succeeded, steps) = branch(op, path);
         let take = |step: &Op| match step {
-            Op::Range(op) => OpResult::Range(self.range(op, is_awaited)),
-            Op::Put(op) => OpResult::Put(self.put(op)),
-            Op::Delete(op) => OpResult::Delete(self.delete(op, is_awaited)),
-            Op::Txn(op) => OpResult::Txn(self.execute(op, path, is_awaited)),
+            Op::Range(op) => self.range(op, is_awaited).map(OpResult::Range),
+            Op::Put(op) => self.put(op, is_awaited).map(OpResult::Put),
+            Op::Delete(op) => self.delete(op, is_awaited).map(OpResult::Delete),
+            Op::Txn(op) => self.execute(op, path, is_awaited).map(OpResult::Txn),
         };
-        let results = steps.iter().map(take).collect();
-        TxnResult { revision: Revision(0), succeeded, results }
+        let results = steps.iter().map(take).collect::<Result<_, _>>()?;
+        Ok(TxnResult { revision: Revision(0), succeeded, results })
     }
 }
 
 /// Runs a transaction of reads; steps that write are no matter of this function and are passed over.
 pub(super) fn read_only(view: &mut impl View, op: &TxnOp) -> Result<TxnResult, Error> {
-    let path = choose(view, op);
+    let path = choose(view, op)?;
     let (succeeded, steps) = branch(op, &mut path.iter());
     let reads = || steps.iter().filter_map(|step| if let Op::Range(op) = step { Some(op) } else { None });
     assert_eq!(reads().count(), steps.len(), "a read-only transaction holds reads only");
@@ -77,15 +79,19 @@ fn branch<'a>(op: &'a TxnOp, path: &mut std::slice::Iter<'_, bool>) -> (bool, &'
     (succeeded, if succeeded { &op.success } else { &op.failure })
 }
 
-fn choose(view: &mut impl View, op: &TxnOp) -> Path {
-    let succeeded = op.compares.iter().all(|compare| holds(view, compare));
+fn choose(view: &mut impl View, op: &TxnOp) -> Result<Path, Error> {
+    let succeeded = all_hold(view, &op.compares)?;
     let mut path = vec![succeeded];
     for step in if succeeded { &op.success } else { &op.failure } {
         if let Op::Txn(op) = step {
-            path.extend(choose(view, op));
+            path.extend(choose(view, op)?);
         }
     }
-    path
+    Ok(path)
+}
+
+pub(super) fn all_hold(view: &mut impl View, compares: &[Compare]) -> Result<bool, Error> {
+    compares.iter().try_fold(true, |all, compare| Ok(all && holds(view, compare)?))
 }
 
 fn check(
@@ -115,18 +121,37 @@ fn check_range(view: &impl View, op: &RangeOp) -> Result<(), Error> {
 
 /// Whether a compare holds: for every key of its range, or, when there is none, for a key of zeros;
 /// a value is never equal to that of no key.
-fn holds(view: &mut impl View, compare: &Compare) -> bool {
-    let now = view.revision();
-    let (mut is_empty, mut holds) = (true, true);
-    view.scan(&compare.range, now, &mut |space, place| {
-        is_empty = false;
-        holds = matches(compare, &space.log.key_value(place.location()));
-        if holds { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    if is_empty {
-        return !matches!(compare.target, CompareTarget::Value(_)) && matches(compare, &KeyValue::default());
+fn holds(view: &mut impl View, compare: &Compare) -> Result<bool, Error> {
+    if matches!(compare.target, CompareTarget::Value(_)) {
+        return values_match(view, compare);
     }
-    holds
+    let mut holds = None;
+    view.scan(&compare.range, view.revision(), &mut |space, place| {
+        let Fields { create, modified, version, lease, .. } = space.log.fields(place.location());
+        let kv = KeyValue {
+            create_revision: create,
+            mod_revision: modified,
+            version,
+            lease,
+            ..KeyValue::default()
+        };
+        if *holds.insert(matches(compare, &kv)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    Ok(holds.unwrap_or_else(|| matches(compare, &KeyValue::default())))
+}
+
+/// Reads one value at a time.
+fn values_match(view: &mut impl View, compare: &Compare) -> Result<bool, Error> {
+    let mut entries = Vec::new();
+    view.scan(&compare.range, view.revision(), &mut |space, place| {
+        entries.push(space.log.entry(place.location()));
+        ControlFlow::Continue(())
+    });
+    view.unlocked(|| {
+        entries
+            .chunks(1)
+            .try_fold(!entries.is_empty(), |all, entry| Ok(all && matches(compare, &Entry::load(entry)?[0])))
+    })
 }
 
 fn matches(compare: &Compare, kv: &KeyValue) -> bool {

@@ -10,6 +10,7 @@ use kvorum_core::types::{LeaseId, Revision};
 use parking_lot::RwLockWriteGuard;
 
 use super::effort::SOON_DONE_KEYS;
+use super::entry::Entry;
 use super::key_index::{Place, Version};
 use super::op::{
     DeleteOp, DeleteResult, Event, EventKind, KeyRange, KeyValue, PutOp, PutResult, RangeOp, RangeResult,
@@ -36,7 +37,8 @@ pub(crate) struct LeaseChange {
     pub(crate) to: LeaseId,
 }
 
-/// A write in progress. Check everything first: what was written is not taken back.
+/// A write in progress. Check everything first: what was written is not taken back. After [`Error::Storage`] it must
+/// not be committed, and the store must not be written again.
 pub(crate) struct WriteTxn<'a> {
     space: RwLockWriteGuard<'a, Space>,
     begin: Revision,
@@ -103,13 +105,13 @@ impl<'a> WriteTxn<'a> {
         Ok(())
     }
 
-    pub(crate) fn put(&mut self, op: &PutOp) -> PutResult {
+    pub(crate) fn put(&mut self, op: &PutOp, is_awaited: IsAwaited<'_>) -> Result<PutResult, Error> {
+        let wants_previous = op.prev_kv && is_awaited();
+        let previous_kv = if wants_previous || op.ignore_value { self.get(&op.key)? } else { None };
         let main = self.next();
         let position = self.space.index.find(&op.key, &self.space.log);
         let newest = position.ok().map(|position| self.space.index.newest_at(position));
         let living = newest.filter(|place| !place.is_tombstone());
-        let kept = living.filter(|_| op.prev_kv || op.ignore_value);
-        let previous_kv = kept.map(|place| self.space.log.key_value(place.location()));
         let mut kv = KeyValue {
             key: op.key.clone(),
             value: op.value.clone(),
@@ -132,13 +134,19 @@ impl<'a> WriteTxn<'a> {
             kv.value = previous.value.clone();
         }
         self.write(position, EventKind::Put, kv);
-        PutResult { revision: main, prev_kv: previous_kv.filter(|_| op.prev_kv) }
+        Ok(PutResult { revision: main, prev_kv: previous_kv.filter(|_| wants_previous) })
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<KeyValue>, Error> {
+        let Some(place) = self.space.find(key, self.revision()) else { return Ok(None) };
+        let entry = self.space.log.entry(place.location());
+        Ok(self.unlocked(|| Entry::load(&[entry]))?.pop())
     }
 
     /// The previous values are left out unless somebody waits for them.
-    pub(crate) fn delete(&mut self, op: &DeleteOp, is_awaited: IsAwaited<'_>) -> DeleteResult {
+    pub(crate) fn delete(&mut self, op: &DeleteOp, is_awaited: IsAwaited<'_>) -> Result<DeleteResult, Error> {
         let (seen, mut places) = (self.revision(), Vec::new());
-        let (mut deleted, mut prev_kvs) = (0, Vec::new());
+        let (mut deleted, mut previous) = (0, Vec::new());
         let mut after: Option<Box<[u8]>> = None;
         loop {
             after = self.slice(&op.range, after.as_deref(), seen, &mut |_, place| {
@@ -146,12 +154,13 @@ impl<'a> WriteTxn<'a> {
                 ControlFlow::Continue(())
             });
             if op.prev_kv && is_awaited() {
-                prev_kvs.extend(places.iter().map(|place| self.space.log.key_value(place.location())));
+                previous.extend(places.iter().map(|place| self.space.log.entry(place.location())));
             }
             deleted += places.len() as i64;
             places.drain(..).for_each(|place| self.delete_at(place));
             if after.is_none() {
-                return DeleteResult { revision: self.revision(), deleted, prev_kvs };
+                let prev_kvs = self.unlocked(|| Entry::load(&previous))?;
+                return Ok(DeleteResult { revision: self.revision(), deleted, prev_kvs });
             }
         }
     }
@@ -170,7 +179,7 @@ impl<'a> WriteTxn<'a> {
 
     /// Deletes the key whose last change lies at `place`.
     fn delete_at(&mut self, place: Place) {
-        let key = self.space.log.key_value_head(place.location()).key;
+        let key = self.space.log.entry(place.location()).head().key;
         let mod_revision = self.next();
         self.key_count -= 1;
         let position = self.space.index.find(&key, &self.space.log);
@@ -179,11 +188,11 @@ impl<'a> WriteTxn<'a> {
 
     /// For a read that was checked before anything was written; without keys and count unless somebody waits
     /// for them.
-    pub(super) fn range(&mut self, op: &RangeOp, is_awaited: IsAwaited<'_>) -> RangeResult {
+    pub(super) fn range(&mut self, op: &RangeOp, is_awaited: IsAwaited<'_>) -> Result<RangeResult, Error> {
         if !is_awaited() {
-            return RangeResult { revision: self.revision(), ..RangeResult::default() };
+            return Ok(RangeResult { revision: self.revision(), ..RangeResult::default() });
         }
-        range::range(self, op, Count::All).expect("a read that was checked is answered")
+        range::range(self, op, Count::All)
     }
 
     /// Appends one change to log and index.
@@ -223,6 +232,10 @@ impl View for WriteTxn<'_> {
 
     fn compacted(&self) -> Revision {
         self.space.compacted
+    }
+
+    fn unlocked<T>(&mut self, read: impl FnOnce() -> T) -> T {
+        RwLockWriteGuard::unlocked(&mut self.space, read)
     }
 
     fn slice(

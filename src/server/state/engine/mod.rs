@@ -1,0 +1,241 @@
+//! The storage engine: keeps the replicated state on disk. All methods may block unless they say otherwise.
+//!
+//! The WAL makes a write durable. Applying it appends a record to the revision log in memory, and
+//! [`Engine::flush`] later moves the value to a segment. [`Engine::save`] syncs the segments and writes a small
+//! checkpoint that lists their blocks; the WAL before it may then be purged. A restart loads the newest checkpoint,
+//! ignores later blocks and replays the WAL.
+//!
+//! The engine holds the state of the newest checkpoint, and thereby its segments, until a newer one is durable.
+//!
+//! At feature level 0 there are no segments: values stay in memory and each checkpoint contains all of them, as
+//! Kvorum 0.1 expects. Migration is the first flush and save after the level is raised. The old checkpoint and the
+//! WAL stay authoritative until that save renames its file.
+
+mod reclaim;
+mod verify;
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kvorum_core::feature::FeatureLevel;
+use kvorum_storage::checkpoint::{CheckpointFile, Position};
+use kvorum_storage::segments::Segments;
+use kvorum_storage::{Checkpoints, UnsupportedVersion, checkpoint_stream};
+use parking_lot::Mutex;
+pub use reclaim::Reclaim;
+pub use verify::{newest_intact, verify};
+
+use crate::apply::{Applier, Checkpoint, RestoreError, Restored, State};
+
+/// The checkpoints and segments of one member.
+pub struct Engine {
+    checkpoints: Checkpoints,
+    segments: Arc<Segments>,
+    state: State,
+    uses_segments: AtomicBool,
+    /// Held while a checkpoint is written.
+    saving: Mutex<()>,
+    latest: Mutex<Option<Arc<Saved>>>,
+}
+
+/// A durable checkpoint.
+pub struct Saved {
+    pub file: CheckpointFile,
+    /// `None` if the file contains the values.
+    state: Option<Checkpoint>,
+}
+
+impl Saved {
+    /// Returns about how many bytes [`Engine::send`] writes.
+    pub fn size_bytes(&self) -> u64 {
+        self.file.size_bytes + self.state.as_ref().map_or(0, |state| state.space.bytes())
+    }
+}
+
+/// A validated snapshot from the leader that is not installed yet.
+pub struct Received {
+    pub meta: Vec<u8>,
+    restored: Restored,
+}
+
+impl Received {
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.restored.feature_level()
+    }
+}
+
+impl Engine {
+    /// Restores the newest checkpoint into `applier`. Unused segments stay until [`Engine::reclaim`] runs, so a
+    /// start that fails later leaves them for a recovery.
+    pub fn open(
+        checkpoints: Checkpoints,
+        applier: &mut Applier,
+        segment_bytes: Option<u64>,
+    ) -> io::Result<Self> {
+        let segments = Arc::new(checkpoints.open_segments(segment_bytes)?);
+        let file = checkpoints.latest()?;
+        checkpoints.sync()?;
+        if segments.is_suspect()? {
+            file.iter().try_for_each(|file| verify(&checkpoints, file))?;
+            segments.set_suspect(false)?;
+        }
+        let (mut latest, mut uses_segments) = (None, false);
+        if let Some(file) = file {
+            let has_manifest = Checkpoint::has_manifest(&mut checkpoints.read(&file)?)?;
+            let fits = has_manifest || segments.check_space(2 * file.size_bytes).is_ok();
+            let mut restored =
+                Restored::read_to_end(&mut checkpoints.read(&file)?, fits.then_some(&segments))?;
+            uses_segments = fits && restored.feature_level() > FeatureLevel::BASE;
+            latest = Some(Arc::new(Saved { file, state: has_manifest.then(|| restored.checkpoint()) }));
+            applier.install(restored);
+        }
+        let state = applier.state();
+        state.store().attach(&segments);
+        Ok(Self {
+            checkpoints,
+            segments,
+            state,
+            uses_segments: uses_segments.into(),
+            saving: Mutex::new(()),
+            latest: latest.into(),
+        })
+    }
+
+    /// Returns the newest checkpoint. Does not block.
+    pub fn latest(&self) -> Option<Arc<Saved>> {
+        self.latest.lock().clone()
+    }
+
+    pub fn segments(&self) -> &Segments {
+        &self.segments
+    }
+
+    /// Returns whether values go to segments. Does not block.
+    pub fn uses_segments(&self) -> bool {
+        self.uses_segments.load(Ordering::Acquire)
+    }
+
+    /// Starts to use segments if the feature level allows it.
+    ///
+    /// # Errors
+    /// `StorageFull` if the data does not fit beside the newest checkpoint. It then stays in memory.
+    fn migrate(&self) -> io::Result<()> {
+        if self.uses_segments() || self.state.feature_level() == FeatureLevel::BASE {
+            return Ok(());
+        }
+        let _saving = self.saving.lock();
+        // An interrupted migration may have left segments.
+        self.segments.remove_unused()?;
+        let bytes = self.state.store().unwritten_bytes();
+        if self.segments.check_space(bytes).is_err() {
+            self.checkpoints.drop_older()?;
+            self.segments.check_space(bytes)?;
+        }
+        self.uses_segments.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Moves about `bytes_max` of values from memory to the active segment. May be retried if the disk is full.
+    pub fn flush(&self, bytes_max: u64) -> io::Result<()> {
+        self.migrate()?;
+        if self.uses_segments() { self.state.store().write_chunks(&self.segments, bytes_max) } else { Ok(()) }
+    }
+
+    /// Durably writes a checkpoint unless a later one exists, and returns the newest one. May be retried if the
+    /// disk is full.
+    pub fn save(&self, position: Position, meta: &[u8], state: Checkpoint) -> io::Result<Arc<Saved>> {
+        self.migrate()?;
+        let _saving = self.saving.lock();
+        if let Some(later) = self.latest().filter(|latest| latest.file.position > position) {
+            return Ok(later);
+        }
+        let saved = Arc::new(self.write(position, meta, state)?);
+        let previous = self.latest.lock().replace(Arc::clone(&saved));
+        if saved.state.is_some() && previous.is_some_and(|previous| previous.state.is_none()) {
+            self.checkpoints.drop_older()?;
+        }
+        // Accounts for the chunks that the checkpoint has written.
+        self.state.store().write_chunks(&self.segments, 0)?;
+        Ok(saved)
+    }
+
+    fn write(&self, position: Position, meta: &[u8], state: Checkpoint) -> io::Result<Saved> {
+        if state.feature_level() > FeatureLevel::BASE {
+            let file = write_checkpoint(&self.checkpoints, &self.segments, position, meta, &state)?;
+            return Ok(Saved { file, state: Some(state) });
+        }
+        self.checkpoints.make_room(state.space.bytes())?;
+        let mut writer = self.checkpoints.create(position, meta)?;
+        state.write_to(&mut writer)?;
+        Ok(Saved { file: writer.finish()?, state: None })
+    }
+
+    /// Streams a checkpoint with its values, for [`Engine::receive`] on another member.
+    pub fn send(&self, saved: &Saved, out: &mut dyn Write) -> io::Result<()> {
+        match &saved.state {
+            Some(state) => checkpoint_stream::write(out, &saved.file.meta, |out| state.write_to(out)),
+            None => io::copy(&mut self.checkpoints.read_raw(&saved.file)?, out).map(drop),
+        }
+    }
+
+    /// Reads and validates a snapshot. The current state is not changed.
+    pub fn receive(&self, from: &mut dyn Read) -> io::Result<Received> {
+        {
+            let _saving = self.saving.lock();
+            self.checkpoints.drop_older()?;
+            self.segments.remove_unused()?;
+        }
+        let (meta, mut restored) =
+            checkpoint_stream::read(from, |body| Ok(Restored::read(body, Some(&self.segments))?))?;
+        if restored.has_manifest {
+            return Err(io::Error::new(ErrorKind::InvalidData, "the received snapshot has no values"));
+        }
+        if restored.feature_level() == FeatureLevel::BASE {
+            self.checkpoints.make_room(restored.checkpoint().space.bytes())?;
+        }
+        Ok(Received { meta, restored })
+    }
+
+    /// Makes a snapshot durable, and then replaces the applier's state with it.
+    pub fn install(
+        &self,
+        position: Position,
+        mut received: Received,
+        applier: &mut Applier,
+    ) -> io::Result<()> {
+        self.uses_segments.fetch_or(received.feature_level() > FeatureLevel::BASE, Ordering::Release);
+        self.save(position, &received.meta, received.restored.checkpoint())?;
+        applier.install(received.restored);
+        self.state.store().write_chunks(&self.segments, 0)
+    }
+}
+
+/// Makes the state's values durable in `segments`, and then writes a checkpoint that refers to them.
+pub fn write_checkpoint(
+    checkpoints: &Checkpoints,
+    segments: &Segments,
+    position: Position,
+    meta: &[u8],
+    state: &Checkpoint,
+) -> io::Result<CheckpointFile> {
+    let manifest = state.space.store(segments)?;
+    let mut writer = checkpoints.create(position, meta)?;
+    state.write_with_manifest(&mut writer, &manifest)?;
+    writer.finish()
+}
+
+/// Returns whether an operation failed only because the volume or its quota is full.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+impl From<RestoreError> for io::Error {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Read(error) => error,
+            error if error.is_newer() => UnsupportedVersion(error.to_string()).into(),
+            error => io::Error::new(ErrorKind::InvalidData, error),
+        }
+    }
+}

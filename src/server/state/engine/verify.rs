@@ -1,0 +1,23 @@
+//! Checks the segments of a stopped member without changing them.
+
+use std::io;
+
+use kvorum_storage::Checkpoints;
+use kvorum_storage::checkpoint::CheckpointFile;
+
+use crate::apply::{Checkpoint, Restored};
+
+/// Reads every value that a checkpoint refers to. Corruption is `InvalidData`.
+pub fn verify(checkpoints: &Checkpoints, file: &CheckpointFile) -> io::Result<()> {
+    if !Checkpoint::has_manifest(&mut checkpoints.read(file)?)? {
+        return Ok(());
+    }
+    let segments = checkpoints.open_segments(None)?;
+    let mut restored = Restored::read_to_end(&mut checkpoints.read(file)?, Some(&segments))?;
+    restored.checkpoint().visit_records(&mut |_| Ok(()))
+}
+
+/// Returns the newest checkpoint whose file and values are intact.
+pub fn newest_intact(checkpoints: &Checkpoints) -> io::Result<Option<CheckpointFile>> {
+    checkpoints.newest_passing(|file| verify(checkpoints, file))
+}

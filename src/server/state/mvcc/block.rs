@@ -1,0 +1,187 @@
+//! An immutable run of records, split into heads and values.
+//!
+//! ```text
+//! heads     = records (see `record`) in which each nonempty value is replaced by a reference
+//! reference = u32 offset in the values, u32 length, u32 CRC-32C of the value; little-endian
+//! values    = the values, concatenated
+//! ```
+//! The heads stay in memory, so the index, compares on revisions, puts and deletes never read the disk. The values
+//! leave memory when the block is written to a segment.
+
+use std::io;
+use std::ops::Range;
+
+use bytes::{Buf, Bytes};
+use kvorum_storage::segments::{Extent, Segments};
+use parking_lot::{RwLock, RwLockUpgradableReadGuard};
+
+use super::log::{fields, records};
+use super::record::Record;
+
+/// The location and checksum of a value. The default is the empty value.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ValueRef {
+    offset: u32,
+    len: u32,
+    checksum: u32,
+}
+
+impl ValueRef {
+    const BYTES: usize = 12;
+
+    pub(super) fn parse(mut field: &[u8]) -> Option<Self> {
+        match field.len() {
+            0 => Some(Self::default()),
+            Self::BYTES => Some(Self {
+                offset: field.get_u32_le(),
+                len: field.get_u32_le(),
+                checksum: field.get_u32_le(),
+            }),
+            _ => None,
+        }
+    }
+
+    pub(super) fn of(head: &Record<'_>) -> Self {
+        Self::parse(fields(head).value).expect("the head was validated")
+    }
+
+    pub(super) fn range(self) -> Range<usize> {
+        self.offset as usize..self.offset as usize + self.len as usize
+    }
+}
+
+/// A block that is still growing.
+#[derive(Default)]
+pub(super) struct BlockBuilder {
+    pub(super) heads: Vec<u8>,
+    pub(super) values: Vec<u8>,
+}
+
+impl BlockBuilder {
+    pub(super) fn len(&self) -> usize {
+        self.heads.len() + self.values.len()
+    }
+
+    /// Appends a value, and the head that `encode` writes for its reference. Returns the offset of the head.
+    pub(super) fn push(&mut self, value: &[u8], encode: impl FnOnce(&[u8], &mut Vec<u8>)) -> usize {
+        let length = |data: &[u8]| u32::try_from(data.len()).expect("a record is smaller than 4 GiB");
+        let reference = [length(&self.values), length(value), crc32c::crc32c(value)].map(u32::to_le_bytes);
+        let offset = self.heads.len();
+        encode(if value.is_empty() { &[] } else { reference.as_flattened() }, &mut self.heads);
+        self.values.extend_from_slice(value);
+        offset
+    }
+
+    /// Copies into allocations of the exact size, because the heads are kept for a long time.
+    pub(super) fn build(&self) -> Block {
+        Block::in_memory(&self.heads, &self.values, 0)
+    }
+}
+
+#[derive(Clone)]
+enum Storage {
+    /// The values from offset `start` on.
+    Memory {
+        data: Bytes,
+        start: usize,
+    },
+    Disk(Extent),
+}
+
+pub(super) struct Block {
+    pub(super) heads: Bytes,
+    values_len: usize,
+    storage: RwLock<Storage>,
+}
+
+impl Block {
+    /// Copies heads, and their values, which begin at offset `start`.
+    pub(super) fn in_memory(heads: &[u8], values: &[u8], start: usize) -> Self {
+        let storage = RwLock::new(Storage::Memory { data: Bytes::copy_from_slice(values), start });
+        Self { heads: Bytes::copy_from_slice(heads), values_len: values.len(), storage }
+    }
+
+    pub(super) fn on_disk(heads: Bytes, extent: Extent) -> Self {
+        Self { heads, values_len: extent.values_len(), storage: RwLock::new(Storage::Disk(extent)) }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.heads.len() + self.values_len
+    }
+
+    pub(super) fn extent(&self) -> Option<Extent> {
+        match &*self.storage.read() {
+            Storage::Memory { .. } => None,
+            Storage::Disk(extent) => Some(extent.clone()),
+        }
+    }
+
+    /// Writes the block unless it is already on disk, and frees its values. Readers do not wait for the write.
+    pub(super) fn store(&self, segments: &Segments) -> io::Result<Extent> {
+        let storage = self.storage.upgradable_read();
+        let extent = match &*storage {
+            Storage::Memory { data, .. } => segments.append(&self.heads, data)?,
+            Storage::Disk(extent) => return Ok(extent.clone()),
+        };
+        *RwLockUpgradableReadGuard::upgrade(storage) = Storage::Disk(extent.clone());
+        Ok(extent)
+    }
+
+    /// Reads a range of the values. Unless `may_block`, fails with `WouldBlock` instead of waiting for the disk.
+    pub(super) fn read(&self, range: Range<usize>, may_block: bool) -> io::Result<Values> {
+        let storage = self.storage.read().clone();
+        let extent = match storage {
+            Storage::Memory { data, start } => return Ok(Values { data, start, extent: None }),
+            Storage::Disk(extent) => extent,
+        };
+        let data = match range.len() {
+            0 => Bytes::new(),
+            len if may_block => extent.read_values(range.start, len)?,
+            len => extent.read_cached_values(range.start, len).ok_or(io::ErrorKind::WouldBlock)?,
+        };
+        Ok(Values { data, start: range.start, extent: Some(extent) })
+    }
+
+    pub(super) fn read_all(&self) -> io::Result<Values> {
+        self.read(0..self.values_len, true)
+    }
+
+    /// Returns the heads with their offsets, except for the sorted offsets in `dead`.
+    pub(super) fn live_heads<'a>(&'a self, dead: &'a [u32]) -> impl Iterator<Item = (usize, Record<'a>)> {
+        let mut dead = dead.iter().peekable();
+        records(&self.heads)
+            .filter(move |(offset, _)| dead.next_if(|dead| **dead as usize == *offset).is_none())
+    }
+
+    /// Returns the live records with their values.
+    pub(super) fn expand(&self, dead: &[u32]) -> io::Result<Bytes> {
+        let (values, mut out) = (self.read_all()?, Vec::with_capacity(self.len()));
+        for (_, head) in self.live_heads(dead) {
+            head.encode_with_value(&values.get(ValueRef::of(&head))?, &mut out);
+        }
+        Ok(out.into())
+    }
+}
+
+/// Values that have been read. [`Values::get`] is the only way to them, so none is used unverified.
+pub(super) struct Values {
+    data: Bytes,
+    start: usize,
+    extent: Option<Extent>,
+}
+
+impl Values {
+    pub(super) fn get(&self, reference: ValueRef) -> io::Result<Bytes> {
+        let range = reference.range();
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let value = self.data.slice(range.start - self.start..range.end - self.start);
+        match &self.extent {
+            Some(extent) if crc32c::crc32c(&value) != reference.checksum => {
+                Err(extent.report_mismatch(range.start))
+            }
+            _ => Ok(value),
+        }
+    }
+}

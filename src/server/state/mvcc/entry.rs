@@ -1,0 +1,82 @@
+//! Key-values that have been found but not yet read.
+//!
+//! A read collects entries under the store's lock and loads their values afterwards, so a write never waits for
+//! a reader's disk I/O. An entry takes 16 bytes and stays readable after a compaction, which lets a large response
+//! be loaded piece by piece.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::block::{Block, ValueRef};
+use super::log::{fields, parse};
+use super::op::KeyValue;
+use super::record::{Fields, Record};
+use super::store::Error;
+
+/// One version of one key.
+#[derive(Clone)]
+pub struct Entry {
+    pub(super) block: Arc<Block>,
+    pub(super) offset: usize,
+}
+
+impl Entry {
+    fn record(&self) -> Record<'_> {
+        parse(&self.block.heads[self.offset..])
+    }
+
+    pub(super) fn fields(&self) -> Fields<'_> {
+        fields(&self.record())
+    }
+
+    /// Returns the key-value without its value.
+    pub fn head(&self) -> KeyValue {
+        self.fields().cut_head(&self.block.heads)
+    }
+
+    pub fn value_len(&self) -> usize {
+        ValueRef::of(&self.record()).range().len()
+    }
+
+    /// Reads the entries with their values. May wait for the disk.
+    pub fn load(entries: &[Entry]) -> Result<Vec<KeyValue>, Error> {
+        Ok(read(entries, true)?)
+    }
+
+    /// Like [`Entry::load`], but returns `None` if it would wait for the disk or fail.
+    pub fn load_cached(entries: &[Entry]) -> Option<Vec<KeyValue>> {
+        read(entries, false).ok()
+    }
+}
+
+/// Reads neighbouring values of a block in one call if at least half of the bytes between them are wanted.
+fn read(entries: &[Entry], may_block: bool) -> io::Result<Vec<KeyValue>> {
+    let mut kvs = Vec::with_capacity(entries.len());
+    for run in entries.chunk_by(|a, b| Arc::ptr_eq(&a.block, &b.block)) {
+        let block = &run[0].block;
+        let shared = dense_span(run).map(|span| block.read(span, may_block)).transpose()?;
+        for entry in run {
+            let fields = entry.fields();
+            let reference = ValueRef::parse(fields.value).expect("the head was validated");
+            let value = match &shared {
+                Some(values) => values.get(reference)?,
+                None => block.read(reference.range(), may_block)?.get(reference)?,
+            };
+            kvs.push(KeyValue { value, ..fields.cut_head(&block.heads) });
+        }
+    }
+    Ok(kvs)
+}
+
+fn dense_span(run: &[Entry]) -> Option<Range<usize>> {
+    run.get(1)?;
+    let mut wanted = 0;
+    let span = run
+        .iter()
+        .map(|entry| ValueRef::of(&entry.record()).range())
+        .filter(|range| !range.is_empty())
+        .inspect(|range| wanted += range.len())
+        .reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
+    (span.len() <= 2 * wanted).then_some(span)
+}
