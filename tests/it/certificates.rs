@@ -3,7 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa,
+    KeyIdMethod, KeyPair, RevokedCertParams,
+};
 
 /// Its own certificate lies in `file`.
 pub(crate) struct Authority {
@@ -38,6 +41,34 @@ impl Authority {
         Papers::write(&file, &certificate.pem(), &key)
     }
 
+    /// Writes `NAME.pem` and `NAME.key`. The name is also the common name and the serial number.
+    pub(crate) fn issue(&self, name: &str, sans: &[&str]) -> Papers {
+        let sans: Vec<_> = sans.iter().map(|san| (*san).to_owned()).collect();
+        let (mut params, key) = (CertificateParams::new(sans).unwrap(), new_key());
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.serial_number = Some(name.as_bytes().to_vec().into());
+        Papers::write(&self.folder.join(name), &params.signed_by(&key, &self.issuer).unwrap().pem(), &key)
+    }
+
+    /// Returns an expired DER CRL that revokes the certificates that were issued under these names.
+    pub(crate) fn revocation_list(&self, names: &[&str]) -> Vec<u8> {
+        let revoked = |name: &&str| RevokedCertParams {
+            serial_number: name.as_bytes().to_vec().into(),
+            revocation_time: rcgen::date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let params = CertificateRevocationListParams {
+            this_update: rcgen::date_time_ymd(2020, 1, 1),
+            next_update: rcgen::date_time_ymd(2020, 1, 2),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: names.iter().map(revoked).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        params.signed_by(&self.issuer).unwrap().der().to_vec()
+    }
+
     /// Its own, as if it were a server itself.
     pub(crate) fn papers(&self) -> Papers {
         Papers::write(&self.folder.join("own"), &self.issuer.pem(), self.issuer.key())
@@ -55,5 +86,5 @@ impl Papers {
 }
 
 fn new_key() -> KeyPair {
-    KeyPair::generate().expect("a key")
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key")
 }

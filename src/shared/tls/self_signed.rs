@@ -48,6 +48,6 @@ fn generate(hosts: Vec<String>, years: u64) -> Result<(String, String), rcgen::E
     params.extended_key_usages = vec![ServerAuth, ClientAuth];
     params.not_before = SystemTime::now().into();
     params.not_after = params.not_before + Duration::from_secs(years.min(YEARS_MAX) * YEAR_SECONDS);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }

@@ -3,9 +3,9 @@
 //! The checks and their texts are etcd's (`embed/config.go`), so that scripts and people who know etcd read
 //! what they know. What only matters at the first start (who is in `--initial-cluster`) is checked by
 //! [`FirstStart`], because after it those flags are ignored.
-//! Flags that are not served are refused by `flags`; https and unix URLs are refused here.
 
 mod notes;
+pub(super) mod tls;
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -17,10 +17,14 @@ use kvorum_bootstrap::{ClusterState, FirstStart, Recover, Source, SrvSource};
 use kvorum_client::{Identity, Timeouts, Tls, User};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{self, Asked, GoDuration, HostUrl, Note, Settings};
-use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION, why_not_served};
+use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_core::yaml::{self, InvalidBytes};
 use kvorum_telemetry::logs;
-use notes::{Advice, log_advice, log_note};
+use notes::{Advice, DEPRECATIONS, log_advice, log_note};
+use tls::TlsConfig;
+
+use super::socket::is_same_address;
+use crate::rpc::AuthOptions;
 
 /// An election timeout above this is refused, in milliseconds.
 const ELECTION_MS_MAX: u64 = 50_000;
@@ -76,6 +80,10 @@ pub struct Config {
     pub watch_progress_notify_interval: Duration,
     pub keepalive: Keepalive,
     pub socket: SocketOptions,
+    pub(super) tls: TlsConfig,
+    pub(super) auth: AuthOptions,
+    /// Whether the JSON gateway is served.
+    pub gateway: bool,
 
     pub logs: logs::Options,
     /// Whether `--metrics=extensive` was given.
@@ -276,15 +284,10 @@ fn build(settings: &Settings) -> Result<Config, String> {
         }
         dir => PathBuf::from(dir),
     };
-    if name == "default" {
-        advice.push(Advice::DefaultName(name.clone()));
-    }
-    if settings.uint("max-request-bytes") > REQUEST_BYTES_RECOMMENDED {
-        advice.push(Advice::LargeRequests(settings.uint("max-request-bytes")));
-    }
-    if !matches!(settings.text("metrics").as_str(), "basic" | "extensive") {
-        advice.push(Advice::UnknownMetrics(settings.text("metrics")));
-    }
+    advice.extend(general_advice(settings));
+    let tls = TlsConfig::parse(settings, &listen, &advertise_peer, &mut advice)?;
+    let auth = auth_options(settings, &tls)?;
+    advice.extend(auth.warnings().iter().cloned().map(Advice::Warning));
     check_features(settings)?;
     let nonzero_or_default = |name| match settings.uint(name) {
         0 => Settings::default().uint(name),
@@ -333,6 +336,9 @@ fn build(settings: &Settings) -> Result<Config, String> {
             reuse_port: settings.bool("socket-reuse-port"),
             reuse_address: settings.bool("socket-reuse-address"),
         },
+        tls,
+        auth,
+        gateway: settings.bool("enable-grpc-gateway"),
         logs,
         extensive_metrics: settings.text("metrics") == "extensive",
         warning_unary_request: settings
@@ -359,6 +365,31 @@ fn build(settings: &Settings) -> Result<Config, String> {
     })
 }
 
+fn general_advice(settings: &Settings) -> Vec<Advice> {
+    let deprecated = DEPRECATIONS.iter().filter(|(flag, _)| settings.is_set(flag));
+    let mut advice: Vec<_> = deprecated.map(|(_, text)| Advice::Warning((*text).to_owned())).collect();
+    if settings.text("name") == "default" {
+        advice.push(Advice::DefaultName(settings.text("name")));
+    }
+    if settings.uint("max-request-bytes") > REQUEST_BYTES_RECOMMENDED {
+        advice.push(Advice::LargeRequests(settings.uint("max-request-bytes")));
+    }
+    if !matches!(settings.text("metrics").as_str(), "basic" | "extensive") {
+        advice.push(Advice::UnknownMetrics(settings.text("metrics")));
+    }
+    advice
+}
+
+fn auth_options(settings: &Settings, tls: &TlsConfig) -> Result<AuthOptions, String> {
+    let token_ttl = Duration::from_secs(settings.uint("auth-token-ttl"));
+    let bcrypt_cost = u32::try_from(settings.uint("bcrypt-cost")).unwrap_or(u32::MAX);
+    AuthOptions::parse(&settings.text("auth-token"), token_ttl, bcrypt_cost, tls.client.client_cert_auth)
+}
+
+fn is_gate_enabled(settings: &Settings, name: &str) -> bool {
+    settings.all_gates().iter().any(|(gate, on)| gate.name == name && *on)
+}
+
 /// Clamps a level that this release does not know, so that flags written for a later release survive a rollback.
 fn max_feature_level(settings: &Settings) -> Result<FeatureLevel, String> {
     match settings.text("kvorum-max-feature-level").as_str() {
@@ -373,8 +404,7 @@ fn max_feature_level(settings: &Settings) -> Result<FeatureLevel, String> {
 }
 
 fn corruption_checks(settings: &Settings) -> CorruptionChecks {
-    let gates = settings.all_gates();
-    let on = |name: &str| gates.iter().any(|(gate, on)| gate.name == name && *on);
+    let on = |name| is_gate_enabled(settings, name);
     let every = |name: &str| settings.duration(name).positive();
     CorruptionChecks {
         initial: on("InitialCorruptCheck"),
@@ -417,25 +447,27 @@ fn listen(settings: &Settings) -> Result<Listen, String> {
     let bind = |name: &str| -> Result<Vec<HostUrl>, String> {
         let urls = settings.urls(name);
         for url in &urls {
-            check_scheme(name, url)?;
-            if url.ip().is_none() && url.host() != "localhost" {
+            if url.scheme().is_unix() && url.host().is_empty() {
+                return Err(format!("--{name} {url} has no socket path; use {url}/path/to/socket"));
+            }
+            if !url.scheme().is_unix() && url.ip().is_none() && url.host() != "localhost" {
                 return Err(format!("expected IP in URL for binding ({url})"));
             }
         }
         Ok(urls)
     };
-    Ok(Listen {
+    let listen = Listen {
         peer: bind("listen-peer-urls")?,
         client: bind("listen-client-urls")?,
         client_http: bind("listen-client-http-urls")?,
         metrics: bind("listen-metrics-urls")?,
-    })
-}
-
-fn check_scheme(flag: &str, url: &HostUrl) -> Result<(), String> {
-    match why_not_served(url.scheme().as_str()) {
-        None => Ok(()),
-        Some(reason) => Err(format!("--{flag} {url} is refused: {reason}")),
+    };
+    match listen.client_http.iter().find(|url| listen.client.iter().any(|other| is_same_address(url, other)))
+    {
+        Some(url) => Err(format!(
+            "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
+        )),
+        None => Ok(listen),
     }
 }
 
@@ -455,9 +487,6 @@ fn advertise(settings: &Settings, listen: &Listen) -> Result<Advertised, String>
             r#"--advertise-client-urls {urls:?} must be in the format "host:port", "unix:/path/to/socket" or "unixs:/path/to/socket" ({cause})"#
         )
     })?;
-    for (flag, urls) in [("initial-advertise-peer-urls", &peer), ("advertise-client-urls", &client)] {
-        urls.iter().try_for_each(|url| check_scheme(flag, url))?;
-    }
     let listens_explicitly = settings.is_set("listen-client-urls") && !settings.from_file();
     if listens_explicitly && !settings.is_set("advertise-client-urls") {
         return Err(
@@ -709,8 +738,7 @@ fn check_features(settings: &Settings) -> Result<(), String> {
     if hash_check.positive().is_none() {
         return Err(format!("--compact-hash-check-time must be >0 (set to {hash_check})"));
     }
-    let gates = settings.all_gates();
-    let on = |name: &str| gates.iter().any(|(gate, on)| gate.name == name && *on);
+    let on = |name| is_gate_enabled(settings, name);
     if on("LeaseCheckpointPersist") && !on("LeaseCheckpoint") {
         let text =
             "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint";

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const RESERVED: usize = 150;
 /// The smallest size of each auxiliary pool. It comes out of [`RESERVED`].
 const AUXILIARY_MIN: usize = 12;
-/// Metrics connections, peer HTTP connections, and peer connections that have sent nothing yet.
+/// Metrics connections, peer HTTP connections, and peer connections in their handshake.
 const AUXILIARY_POOLS: usize = 3;
 /// Linux allows no more descriptors than this.
 const LIMIT_MAX: u64 = 1 << 30;

@@ -81,6 +81,7 @@ impl Facts for Running {
             metrics.set_cluster_version(&version);
         }
         metrics.own.feature_level.set(self.state.feature_level().0.into());
+        metrics.auth.revision.set(self.state.auth().revision().cast_signed());
         self.refresh_peers(metrics, status.me);
         let store = self.state.store();
         let mvcc = &metrics.mvcc;

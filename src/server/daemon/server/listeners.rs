@@ -7,22 +7,29 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use axum::Router;
 use kvorum_bootstrap::{Founding, Identity};
+use kvorum_client::Names;
 use kvorum_raft::Handle;
 use kvorum_telemetry::health::{self, Facts, Latest};
 use kvorum_telemetry::http_guard::{Guard, guarded};
 use kvorum_telemetry::metrics::Metrics;
+use kvorum_tls::Acceptor;
 
 use super::config::Config;
 use super::corruption;
 use super::descriptors::Budget;
 use super::facts::Running;
+use super::handshake::{HandshakeLimits, Handshakes, Security};
 use super::member::Member;
 use super::peer_port::PeerPort;
+use super::peer_san::SanVerifier;
 use super::port::{self, Http, Pool, Stage, Versions};
+use super::socket::{Binding, Listener};
+use super::tls::MemberTls;
 use crate::rpc;
 
 /// The time for writing the last responses. Raft has stopped by then, so they wait for no disk or peer.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The open ports and their current routes.
 pub(super) struct Ports {
@@ -38,6 +45,8 @@ pub(super) struct Ports {
     /// Bootstrap's own routes, served from the first moment to the last.
     state_routes: Router,
     founding_routes: Router,
+    /// The bound addresses of the client listeners.
+    client_addresses: Vec<(String, Binding)>,
 }
 
 /// The routes of a member that is not running. They report the reason.
@@ -62,13 +71,13 @@ impl Ports {
     pub(super) fn open(
         config: &Config,
         budget: Budget,
+        tls: &MemberTls,
         founding: &Founding,
         metrics: &Metrics,
     ) -> io::Result<Self> {
-        let http = Http { streams_max: config.max_concurrent_streams, keepalive: config.keepalive };
         let facts = Latest::new(founding.facts());
         let before = Before::of(founding, &facts, metrics);
-        let ports = Self {
+        let mut ports = Self {
             clients: Pool::new(budget.clients),
             peers: Pool::new(budget.auxiliary),
             probes: Pool::new(budget.auxiliary),
@@ -80,32 +89,79 @@ impl Ports {
             before,
             state_routes: founding.client_routes(),
             founding_routes: founding.peer_routes(),
+            client_addresses: Vec::new(),
         };
-        for url in &config.listen.peer {
-            let port = PeerPort {
-                stage: ports.peer.clone(),
-                http,
-                raft: Arc::clone(&ports.raft),
-                pool: ports.peers.clone(),
-                silent_max: budget.auxiliary.div_ceil(config.listen.peer.len()),
-                preface_timeout: config.request_timeout(),
-            };
-            let listener = port::listen(url, config.socket)?;
-            tokio::spawn(port.serve(listener));
-        }
-        let probes = Stage::new(health::metrics_routes(ports.facts.clone(), metrics.clone()), Versions::Any);
-        let sets = [
-            (&config.listen.client, &ports.client, &ports.clients),
-            (&config.listen.client_http, &ports.client_http, &ports.clients),
-            (&config.listen.metrics, &probes, &ports.probes),
-        ];
-        for (urls, stage, pool) in sets {
-            for url in urls {
-                let listener = port::listen(url, config.socket)?;
-                tokio::spawn(port::serve(listener, stage.clone(), http, pool.clone()));
-            }
-        }
+        ports.listen_for_peers(config, budget, tls.peer.as_ref(), metrics)?;
+        ports.listen_for_clients(config, tls.client.as_ref(), metrics)?;
+        tokio::spawn(
+            ports.peers.stop.clone().run_until_cancelled_owned(tls.clone().monitor(metrics.clone())),
+        );
         Ok(ports)
+    }
+
+    fn listen_for_peers(
+        &self,
+        config: &Config,
+        budget: Budget,
+        acceptor: Option<&Acceptor>,
+        metrics: &Metrics,
+    ) -> io::Result<()> {
+        let resolver = Names::asking(config.name_servers.iter().copied());
+        let san_verifier = config.tls.verify_peer_san.then(|| Arc::new(SanVerifier::new(resolver)));
+        let bindings = Binding::group(&config.listen.peer);
+        for binding in &bindings {
+            let limits = HandshakeLimits {
+                timeout: config.request_timeout(),
+                pending_max: budget
+                    .auxiliary
+                    .div_ceil(bindings.len())
+                    .min(HandshakeLimits::DEFAULT.pending_max),
+                grace: Duration::ZERO,
+            };
+            let port = PeerPort {
+                stage: self.peer.clone(),
+                http: http_options(config),
+                raft: Arc::clone(&self.raft),
+                pool: self.peers.clone(),
+                handshakes: handshakes("peer", binding, acceptor, limits, metrics)?,
+                san_verifier: san_verifier.clone(),
+            };
+            self.peers.tracker.spawn(port.serve(Listener::bind(&binding.url, config.socket)?));
+        }
+        Ok(())
+    }
+
+    fn listen_for_clients(
+        &mut self,
+        config: &Config,
+        acceptor: Option<&Acceptor>,
+        metrics: &Metrics,
+    ) -> io::Result<()> {
+        let probes = Stage::new(health::metrics_routes(self.facts.clone(), metrics.clone()), Versions::Any);
+        let listen = |endpoint, urls, stage: &Stage, pool: &Pool| {
+            let mut addresses = Vec::new();
+            for binding in Binding::group(urls) {
+                let handshakes = handshakes(endpoint, &binding, acceptor, HandshakeLimits::DEFAULT, metrics)?;
+                let listener = Listener::bind(&binding.url, config.socket)?;
+                addresses.push((listener.address(), binding));
+                pool.tracker.spawn(port::serve(
+                    listener,
+                    handshakes,
+                    stage.clone(),
+                    http_options(config),
+                    pool.clone(),
+                ));
+            }
+            io::Result::Ok(addresses)
+        };
+        self.client_addresses = listen("client", &config.listen.client, &self.client, &self.clients)?;
+        self.client_addresses.extend(listen(
+            "client",
+            &config.listen.client_http,
+            &self.client_http,
+            &self.clients,
+        )?);
+        listen("metrics", &config.listen.metrics, &probes, &self.probes).map(drop)
     }
 
     /// Starts serving gRPC and Raft.
@@ -120,8 +176,11 @@ impl Ports {
         }));
         let guard = Guard { origins: config.cors.clone(), hosts: config.host_whitelist.clone() };
         let http = health::routes(self.facts.clone(), metrics.clone()).merge(self.state_routes.clone());
-        let http = guarded(http, guard);
-        let grpc = services(config, identity, member, metrics).routes();
+        let clock = Arc::clone(&member.clock);
+        let access = rpc::Access::new(config.auth.clone(), member.raft.clone(), member.state.clone(), clock);
+        let rpc::Routers { grpc, gateway } = services(config, identity, member, metrics).routers();
+        // The gateway's calls are authorized by the gRPC handlers.
+        let http = guarded(access.guard_http(http).merge(gateway), guard);
         if config.listen.client_http.is_empty() {
             self.client.replace(grpc.merge(http), Versions::Any);
         } else {
@@ -132,6 +191,14 @@ impl Ports {
         self.peer
             .replace(peer.merge(health::version_route(self.facts.clone(), metrics.clone())), Versions::Any);
         self.raft.store(Some(Arc::new(member.raft.clone())));
+        for (address, binding) in &self.client_addresses {
+            if binding.plain {
+                tracing::info!(address, "serving client traffic insecurely; this is strongly discouraged!");
+            }
+            if binding.tls {
+                tracing::info!(address, "serving client traffic securely");
+            }
+        }
     }
 
     /// Restores the routes of a member that is not running.
@@ -164,6 +231,35 @@ impl Ports {
     }
 }
 
+fn http_options(config: &Config) -> Http {
+    Http {
+        streams_max: config.max_concurrent_streams,
+        keepalive: config.keepalive,
+        header_timeout: HEADER_TIMEOUT,
+    }
+}
+
+fn handshakes(
+    endpoint: &'static str,
+    binding: &Binding,
+    acceptor: Option<&Acceptor>,
+    limits: HandshakeLimits,
+    metrics: &Metrics,
+) -> io::Result<Arc<Handshakes>> {
+    let security = match acceptor.cloned() {
+        _ if !binding.tls => Security::Plain,
+        Some(acceptor) if binding.plain => Security::Both(acceptor),
+        Some(acceptor) => Security::Tls(acceptor),
+        None => return Err(io::Error::other(format!("listen {}: TLS needs a certificate", binding.url))),
+    };
+    Ok(Handshakes::new(
+        endpoint,
+        security,
+        limits,
+        metrics.tls.handshake_failures.with_label_values(&[endpoint]),
+    ))
+}
+
 fn services(config: &Config, identity: &Identity, member: &Member, metrics: &Metrics) -> rpc::Services {
     rpc::Services {
         cluster: identity.cluster,
@@ -176,7 +272,10 @@ fn services(config: &Config, identity: &Identity, member: &Member, metrics: &Met
         published: member.published.clone(),
         metrics: metrics.clone(),
         draining: member.draining.clone(),
+        auth: config.auth.clone(),
+        gateway: config.gateway,
         limits: rpc::Limits {
+            streams_max: config.max_concurrent_streams,
             txn_ops_max: config.max_txn_ops,
             request_bytes_max: config.max_request_bytes,
             election: config.election,

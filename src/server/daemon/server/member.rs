@@ -50,6 +50,7 @@ impl Member {
         data: &DataDir,
         identity: &Identity,
         feature_levels: raft::FeatureLevels,
+        tls: kvorum_tls::Connector,
         metrics: &Metrics,
     ) -> Result<Self, Error> {
         let (fsync, written) = (metrics.clone(), metrics.clone());
@@ -93,6 +94,7 @@ impl Member {
             }),
             peer_urls: config.advertise_peer.iter().map(ToString::to_string).collect(),
             names: names_of_peers(config),
+            tls: tls.clone(),
             metrics: metrics.clone(),
         })?;
         if let Some(founders) = &identity.founders {
@@ -107,6 +109,7 @@ impl Member {
             raft: raft.clone(),
             state: state.clone(),
             names: Names::asking(config.name_servers.iter().copied()),
+            tls,
             clock: Arc::clone(&clock),
             metrics: metrics.clone(),
             election: config.election,

@@ -14,15 +14,21 @@
 
 mod compactor;
 pub mod config;
+mod connection;
 mod corruption;
 mod descriptors;
 mod facts;
+mod handshake;
+mod header_trace;
 mod listeners;
 mod member;
 mod peer_port;
+mod peer_san;
 mod port;
 mod publish;
 mod run;
+mod socket;
 mod systemd;
+mod tls;
 
 pub use run::{Ended, Error, run};

@@ -1,15 +1,18 @@
-//! The peer port: members' own framed connections and HTTP share it, told apart by their first bytes.
+//! The peer port, which serves both Raft and HTTP. ALPN selects the protocol of a TLS connection, and the first
+//! bytes select that of a plain one.
 
-use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use kvorum_raft::{Handle, PREFACE};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use kvorum_tls::{Protocol, Socket, Stream};
 
-use super::port::{Http, Pool, Stage, accept, serve_connection};
+use super::handshake::{Handshakes, Slot};
+use super::peer_san::SanVerifier;
+use super::port::{Http, Pool, Stage, serve_connection};
+use super::socket::Listener;
 
 /// What the peer port serves: HTTP from the first moment (founding needs it), peers once Raft runs.
 #[derive(Clone)]
@@ -20,61 +23,67 @@ pub(super) struct PeerPort {
     pub(super) raft: Arc<ArcSwapOption<Handle>>,
     /// Limits the HTTP connections. Raft connections do not count.
     pub(super) pool: Pool,
-    /// The limit for connections that have not sent their first bytes.
-    pub(super) silent_max: usize,
-    /// How long a connection may take to send its first bytes.
-    pub(super) preface_timeout: Duration,
+    pub(super) handshakes: Arc<Handshakes>,
+    /// None with `--peer-skip-client-san-verification`.
+    pub(super) san_verifier: Option<Arc<SanVerifier>>,
+}
+
+enum Accepted {
+    Raft(Stream),
+    Http(Stream),
 }
 
 impl PeerPort {
     /// Accepts until the pool is drained. Any connection may be a peer's, so excess ones are closed instead
     /// of being left to block the backlog.
-    pub(super) async fn serve(self, listener: TcpListener) {
-        // Dropping a sender closes its connection, unless that has sent its first bytes.
-        let mut silent = VecDeque::<oneshot::Sender<()>>::new();
-        while let Some(stream) = self.pool.stop.run_until_cancelled(accept(&listener)).await {
-            silent.retain(|sender| !sender.is_closed());
-            if silent.len() >= self.silent_max {
-                silent.pop_front();
-            }
-            let (sender, evicted) = oneshot::channel();
-            silent.push_back(sender);
-            self.pool.tracker.spawn(self.clone().serve_connection(stream, evicted));
-            // Lets the evicted connection close, and the new one be read, before the next is accepted.
+    pub(super) async fn serve(self, listener: Listener) {
+        while let Some(socket) = self.pool.stop.run_until_cancelled(listener.accept()).await {
+            let slot = self.handshakes.reserve(&socket).await;
+            self.pool.tracker.spawn(self.clone().serve_connection(socket, slot));
+            // Lets the new connection be read before the next is accepted.
             tokio::task::yield_now().await;
         }
         self.stage.end();
     }
 
-    async fn serve_connection(self, stream: TcpStream, evicted: oneshot::Receiver<()>) {
-        let is_peer = tokio::select! {
-            biased;
-            is_peer = tokio::time::timeout(self.preface_timeout, is_peer(&stream)) => is_peer,
-            _ = evicted => return,
-        };
-        match is_peer {
-            Ok(true) => {
-                if let Some(raft) = self.raft.load_full()
-                    && let Err(error) = raft.serve_peer(stream).await
-                {
-                    tracing::warn!(%error, "failed to pass a peer connection to Raft");
+    async fn serve_connection(self, socket: Socket, slot: Slot) {
+        match self.handshakes.supervise(slot, self.handshake(socket)).await {
+            Some(Accepted::Raft(stream)) => {
+                if let Some(raft) = self.raft.load_full() {
+                    raft.serve_peer_stream(stream);
                 }
             }
-            Ok(false) => match self.pool.permits.try_acquire() {
-                Ok(_permit) => serve_connection(stream, self.stage, self.http).await,
+            Some(Accepted::Http(stream)) => match self.pool.permits.try_acquire_owned() {
+                Ok(permit) => serve_connection(stream, permit, self.stage, self.http).await,
                 Err(_) => tracing::debug!("too many HTTP connections on the peer port"),
             },
-            Err(_) => tracing::debug!("peer connection sent no data"),
+            None => {}
         }
+    }
+
+    async fn handshake(&self, socket: Socket) -> io::Result<Accepted> {
+        let stream =
+            self.handshakes.negotiate(socket, &[Protocol::Raft, Protocol::Http1, Protocol::Http2]).await?;
+        if let Some(verifier) = &self.san_verifier
+            && let Some(names) = stream.peer_names()
+            && let Some(remote) = stream.socket().remote_address()?
+        {
+            verifier.verify(names, remote.ip()).await?;
+        }
+        let is_raft = match &stream {
+            Stream::Plain(socket) => has_raft_preface(socket).await,
+            Stream::Tls(_) => stream.has_negotiated(Protocol::Raft),
+        };
+        Ok(if is_raft { Accepted::Raft(stream) } else { Accepted::Http(stream) })
     }
 }
 
-/// Whether the connection begins with the members' preface. Waits for as many bytes as it takes to tell.
-async fn is_peer(stream: &TcpStream) -> bool {
+/// Waits for enough bytes to decide, and consumes none.
+async fn has_raft_preface(socket: &Socket) -> bool {
     let mut first = [0; PREFACE.len()];
     let mut seen = 0;
     loop {
-        match stream.peek(&mut first).await {
+        match socket.peek(&mut first).await {
             Ok(0) | Err(_) => return false,
             Ok(count) if first[..count] != PREFACE[..count] => return false,
             Ok(count) if count == PREFACE.len() => return true,

@@ -1,36 +1,36 @@
 //! A port that speaks HTTP/1 and HTTP/2: accept, serve, and stop gracefully.
 
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use kvorum_core::flags::HostUrl;
-use kvorum_core::types::to_listen_on;
-use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use kvorum_telemetry::http_guard::Encrypted;
+use kvorum_tls::{PeerIdentity, Protocol, Stream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::config::{Keepalive, SocketOptions};
+use super::config::Keepalive;
+use super::connection::Connection;
+use super::handshake::Handshakes;
+use super::header_trace;
+use super::socket::Listener;
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
 /// opens thousands of watches on one stream sends many (h2 0.4.16 and later).
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const BACKLOG: i32 = 1024;
 /// The size limit for a call's metadata, as in grpc-go.
 const METADATA_BYTES_MAX: u32 = 16 << 20;
 /// Calls that a client may cancel while the server is stalled. Beyond this, h2 closes the connection.
 const CANCELLED_CALLS_MAX: usize = 65_536;
-/// The idle time before a TCP keepalive probe, and the time between probes, as in etcd.
-const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How connections are served.
@@ -39,6 +39,8 @@ pub(super) struct Http {
     /// Zero means no limit.
     pub(super) streams_max: u32,
     pub(super) keepalive: Keepalive,
+    /// The time for sending the HTTP/2 preface, or the headers of each HTTP/1 request.
+    pub(super) header_timeout: Duration,
 }
 
 /// The HTTP versions that a port accepts.
@@ -73,61 +75,17 @@ impl Stage {
         self.replace(self.0.load().routes.clone(), Versions::Http1Only);
     }
 
+    /// Returns the protocols to offer in a TLS handshake.
+    fn protocols(&self) -> &'static [Protocol] {
+        match self.0.load().versions {
+            Versions::Http1Only => &[Protocol::Http1],
+            Versions::Any => &[Protocol::Http2, Protocol::Http1],
+        }
+    }
+
     /// Ends the stage without another: connections finish.
     pub(super) fn end(&self) {
         self.0.load().over.cancel();
-    }
-}
-
-/// Opens the listening socket of a URL. The host is an address or `localhost` (config saw to it).
-pub(super) fn listen(url: &HostUrl, options: SocketOptions) -> io::Result<TcpListener> {
-    let ip = url.ip().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let bind = |address: SocketAddr| {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        if address.is_ipv6() {
-            socket.set_only_v6(false)?;
-        }
-        // A restarted member must get its port back at once, connections in TIME_WAIT or not (as Go does).
-        socket.set_reuse_address(true)?;
-        if options.reuse_port {
-            socket.set_reuse_port(true)?;
-        }
-        // Accepted sockets inherit this.
-        socket
-            .set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_KEEPALIVE).with_interval(TCP_KEEPALIVE))?;
-        socket.set_nonblocking(true)?;
-        socket.bind(&address.into())?;
-        socket.listen(BACKLOG)?;
-        TcpListener::from_std(socket.into())
-    };
-    let addresses = to_listen_on(SocketAddr::new(ip, url.port()));
-    let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in addresses {
-        bound = bind(address);
-        if bound.is_ok() {
-            break;
-        }
-    }
-    bound.map_err(|error| io::Error::new(error.kind(), format!("listen {url}: {error}")))
-}
-
-/// The next connection. Errors of single connections are no reason to stop; a shortage of file
-/// descriptors passes, so accepting goes on after a pause.
-pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
-    const PAUSE: Duration = Duration::from_millis(50);
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                // Without it small answers wait for the acknowledgement of the one before.
-                if stream.set_nodelay(true).is_ok() {
-                    return stream;
-                }
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection");
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
     }
 }
 
@@ -154,26 +112,39 @@ impl Pool {
 }
 
 /// Serves HTTP until the pool is drained. While the pool is full, new connections wait in the listen backlog.
-pub(super) async fn serve(listener: TcpListener, stage: Stage, http: Http, pool: Pool) {
+pub(super) async fn serve(
+    listener: Listener,
+    handshakes: Arc<Handshakes>,
+    stage: Stage,
+    http: Http,
+    pool: Pool,
+) {
     let accepting = async {
         let mut warned: Option<Instant> = None;
         loop {
-            let stream = accept(&listener).await;
+            let socket = listener.accept().await;
             if pool.permits.available_permits() == 0
                 && warned.is_none_or(|at| at.elapsed() > LIMIT_WARNING_INTERVAL)
             {
                 warned = Some(Instant::now());
                 tracing::warn!(
-                    address = listener.local_addr().ok().map(tracing::field::display),
+                    address = listener.address(),
                     connections = pool.tracker.len(),
                     "connection limit reached; close idle clients or raise the file descriptor limit"
                 );
             }
             let Ok(permit) = pool.permits.clone().acquire_owned().await else { return };
-            let stage = stage.clone();
+            if handshakes.is_plain_only() {
+                pool.tracker.spawn(serve_connection(socket.into(), permit, stage.clone(), http));
+                continue;
+            }
+            let slot = handshakes.reserve(&socket).await;
+            let (handshakes, stage, stop) = (Arc::clone(&handshakes), stage.clone(), pool.stop.clone());
             pool.tracker.spawn(async move {
-                serve_connection(stream, stage, http).await;
-                drop(permit);
+                let handshake = handshakes.supervise(slot, handshakes.negotiate(socket, stage.protocols()));
+                if let Some(Some(stream)) = stop.run_until_cancelled(handshake).await {
+                    serve_connection(stream, permit, stage, http).await;
+                }
             });
         }
     };
@@ -181,13 +152,56 @@ pub(super) async fn serve(listener: TcpListener, stage: Stage, http: Http, pool:
     stage.end();
 }
 
-/// Serves one connection for as long as its stage lasts; HTTP/1 or HTTP/2 is told by its first bytes.
-pub(super) async fn serve_connection(stream: TcpStream, stage: Stage, http: Http) {
+/// Serves one connection until its stage ends. The first bytes select HTTP/1 or HTTP/2.
+pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermit, stage: Stage, http: Http) {
     let current = stage.0.load_full();
-    let mut builder = Builder::new(TokioExecutor::new());
-    if current.versions == Versions::Http1Only {
-        builder = builder.http1_only();
+    let is_tls = stream.is_tls();
+    let identity = stream.peer_names().map(|names| PeerIdentity { common_name: names.common_name.into() });
+    let routes = TowerToHyperService::new(current.routes.clone());
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        header_trace::trace(&request);
+        if is_tls {
+            request.extensions_mut().insert(Encrypted);
+        }
+        if let Some(identity) = &identity {
+            request.extensions_mut().insert(identity.clone());
+        }
+        routes.call(request)
+    });
+    let io = TokioIo::new(Connection::new(stream, permit, http.header_timeout));
+    let ended = match current.versions {
+        // `serve_connection_with_upgrades` would ignore `http1_only`.
+        Versions::Http1Only => {
+            let builder = builder(http).http1_only();
+            let connection = pin!(builder.serve_connection(io, service));
+            drive(connection, &current.over, |connection| connection.graceful_shutdown()).await
+        }
+        Versions::Any => {
+            let builder = builder(http);
+            let connection = pin!(builder.serve_connection_with_upgrades(io, service));
+            drive(connection, &current.over, |connection| connection.graceful_shutdown()).await
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "connection ended");
     }
+}
+
+/// Polls `connection` to its end, and calls `shut_down` when `over` is cancelled.
+async fn drive<C: Future>(
+    mut connection: Pin<&mut C>,
+    over: &CancellationToken,
+    shut_down: fn(Pin<&mut C>),
+) -> C::Output {
+    tokio::select! {
+        ended = connection.as_mut() => return ended,
+        () = over.cancelled() => shut_down(connection.as_mut()),
+    }
+    connection.await
+}
+
+fn builder(http: Http) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -200,18 +214,29 @@ pub(super) async fn serve_connection(stream: TcpStream, stage: Stage, http: Http
         .max_local_error_reset_streams(None)
         .keep_alive_interval(http.keepalive.interval)
         .keep_alive_timeout(http.keepalive.timeout);
-    builder.http1().timer(TokioTimer::new());
-    let service = TowerToHyperService::new(current.routes.clone());
-    let connection = builder.serve_connection(TokioIo::new(stream), service);
-    tokio::pin!(connection);
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = current.over.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(http.header_timeout);
+    builder
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::UnixStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_does_not_finish_its_headers_is_disconnected() {
+        let keepalive = Keepalive { interval: None, timeout: Duration::from_secs(20) };
+        let http = Http { streams_max: 0, keepalive, header_timeout: Duration::from_millis(20) };
+        let pool = Pool::new(1);
+        for sent in ["", "PRI * HTTP/2.0\r\n", "GET /health HTTP/1.1\r\nHost: localhost\r\nAccept:"] {
+            let (mut client, server) = UnixStream::pair().unwrap();
+            client.write_all(sent.as_bytes()).await.unwrap();
+            let permit = pool.permits.clone().try_acquire_owned().unwrap();
+            let served =
+                serve_connection(server.into(), permit, Stage::new(Router::new(), Versions::Any), http);
+            assert!(tokio::time::timeout(Duration::from_secs(20), served).await.is_ok(), "{sent:?}");
         }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "connection ended");
     }
 }

@@ -6,7 +6,7 @@ use kvorum_bootstrap::{self as bootstrap, Founding};
 use kvorum_client::Names;
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use kvorum_raft as raft;
-use kvorum_storage::{self as storage, DataDir, wal};
+use kvorum_storage::{self as storage, wal};
 use kvorum_telemetry::metrics::Metrics;
 use tokio_util::sync::CancellationToken;
 
@@ -16,6 +16,7 @@ use super::descriptors::Budget;
 use super::facts::count_leader_changes;
 use super::listeners::Ports;
 use super::member::{Member, Waited};
+use super::tls::MemberTls;
 
 /// How a run ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub enum Ended {
 pub enum Error {
     #[error(transparent)]
     Port(io::Error),
+    #[error("cannot load the TLS files: {0}")]
+    Tls(#[from] kvorum_tls::Error),
     #[error(transparent)]
     DataDir(#[from] storage::OpenError),
     #[error(transparent)]
@@ -70,26 +73,17 @@ impl Error {
 
 /// Runs a member until `stop`, its removal, or a fault.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error> {
-    tracing::info!(
-        etcd_version = ETCD_VERSION,
-        kvorum_version = KVORUM_VERSION,
-        name = config.name,
-        data_dir = %config.data_dir.display(),
-        heartbeat_interval = ?config.heartbeat,
-        election_timeout = ?config.election,
-        snapshot_count = config.snapshot_count,
-        "starting a member"
-    );
-    config.log_notes();
+    log_config(&config);
     let budget = Budget::claim().map_err(Error::Port)?;
     let metrics = Metrics::new(config.extensive_metrics);
     metrics.set_features(&config.feature_gates);
     metrics.log_slow_calls(config.warning_unary_request);
     metrics.log_slow_applies(config.warning_apply);
-    let data = DataDir::open(&config.data_dir, config.wal_dir.as_deref())?;
+    let data = bootstrap::open_data_dir(&config.data_dir, config.wal_dir.as_deref(), &config.first_start)?;
+    let tls = MemberTls::load(&config)?;
     let names = Names::asking(config.name_servers.iter().copied());
-    let founding = Founding::new(config.first_start.clone(), &data, names)?;
-    let ports = Ports::open(&config, budget, &founding, &metrics).map_err(Error::Port)?;
+    let founding = Founding::with_peer_tls(config.first_start.clone(), &data, names, tls.connector.clone())?;
+    let ports = Ports::open(&config, budget, &tls, &founding, &metrics).map_err(Error::Port)?;
     let come = async {
         if founding.is_held() {
             founding.stay_held().await;
@@ -109,7 +103,8 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
             return Ok(Ended::Stopped);
         }
     };
-    let member = match Member::start(&config, &data, &identity, founding.feature_levels(), &metrics).await {
+    let levels = founding.feature_levels();
+    let member = match Member::start(&config, &data, &identity, levels, tls.connector, &metrics).await {
         // Stay up and report the cause instead of crash looping.
         Err(error) if error.is_unreadable_data() => {
             let reason = error.to_string();
@@ -163,4 +158,19 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
         Waited::Ended(ended) => Ok(ended),
         Waited::Withdrawn(_) | Waited::Diverged(_) => Ok(Ended::Stopped),
     }
+}
+
+fn log_config(config: &Config) {
+    tracing::info!(
+        etcd_version = ETCD_VERSION,
+        kvorum_version = KVORUM_VERSION,
+        name = config.name,
+        data_dir = %config.data_dir.display(),
+        heartbeat_interval = ?config.heartbeat,
+        election_timeout = ?config.election,
+        snapshot_count = config.snapshot_count,
+        snapshot_catchup_entries = config.snapshot_catchup_entries,
+        "starting a member"
+    );
+    config.log_notes();
 }

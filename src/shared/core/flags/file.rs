@@ -11,7 +11,7 @@ use super::leftover::{Leftover, is_leftover};
 use super::read::Error;
 use super::settings::{Note, Settings};
 use super::value::{Kind, Value};
-use super::{Flag, find};
+use super::{Effect, Flag, find};
 use crate::yaml::{self, Map, Node, Scalar};
 
 /// etcd treats this value of `initial-cluster` as unset.
@@ -199,8 +199,9 @@ fn read_map(
 
 /// Whether a key of one of the transport security maps sets `flag`.
 fn has_security_key(flag: &Flag) -> bool {
+    let name = if let Effect::SameAs(target) = flag.effect { target } else { flag.name };
     let sections = [Section::ClientSecurity, Section::PeerSecurity];
-    SECURITY_KEYS.iter().any(|key| sections.iter().any(|section| section.flag_name(key) == flag.name))
+    SECURITY_KEYS.iter().any(|key| sections.iter().any(|section| section.flag_name(key) == name))
 }
 
 fn invalid_value(flag: &Flag, node: &Node, problem: &str) -> Error {

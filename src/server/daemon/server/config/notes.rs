@@ -6,6 +6,16 @@ use kvorum_core::flags::Note;
 
 use super::REQUEST_BYTES_RECOMMENDED;
 
+/// etcd's warnings about flags that its next release removes.
+pub(super) const DEPRECATIONS: [(&str, &str); 2] = [
+    ("max-snapshots", "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."),
+    (
+        "v2-deprecation",
+        "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, \
+         ignoring user input.",
+    ),
+];
+
 /// A setting that is allowed but is logged.
 #[derive(Clone, Debug)]
 pub(super) enum Advice {
@@ -16,6 +26,8 @@ pub(super) enum Advice {
     NoDefaultHost(String),
     FromFile(String),
     UnknownMetrics(String),
+    SkippedCipherSuites(String),
+    Warning(String),
 }
 
 pub(super) fn log_note(note: &Note) {
@@ -73,6 +85,10 @@ pub(super) fn log_advice(advice: &Advice) {
         Advice::UnknownMetrics(metrics) => {
             tracing::warn!(metrics, "--metrics is neither basic nor extensive; using basic")
         }
+        Advice::SkippedCipherSuites(cipher_suites) => {
+            tracing::warn!(cipher_suites, "skipping unsupported cipher suites");
+        }
+        Advice::Warning(text) => tracing::warn!("{text}"),
         Advice::FromFile(path) => {
             tracing::info!(
                 path,

@@ -104,21 +104,88 @@ fn settings_that_do_not_go_together() {
 }
 
 #[test]
-fn what_would_need_tls_or_unix_sockets_is_refused() {
-    for line in [
-        "--listen-client-urls https://127.0.0.1:2379 --advertise-client-urls https://127.0.0.1:2379",
-        "--listen-peer-urls https://127.0.0.1:2380",
-        "--initial-advertise-peer-urls https://127.0.0.1:2380",
-        "--advertise-client-urls https://127.0.0.1:2380",
-        "--listen-metrics-urls https://127.0.0.1:2381",
-        "--listen-client-urls unix://sock:1 --advertise-client-urls unix://sock:1",
+fn inconsistent_tls_flags_are_refused() {
+    for (line, expected) in [
+        ("--listen-client-http-urls unixs://a", "(--cert-file, --key-file) must be provided for client url"),
+        ("--listen-peer-urls https://127.0.0.1:1 --auto-tls", "(--peer-cert-file, --peer-key-file) must"),
+        ("--listen-metrics-urls https://127.0.0.1:1", "must be provided for metrics secure url"),
+        ("--listen-client-http-urls https://localhost:2379", "cannot bind both"),
+        ("--listen-peer-urls unix://", "has no socket path"),
+        ("--cert-file a", "--cert-file=a requires --key-file"),
+        ("--peer-client-key-file a", "requires --peer-client-cert-file"),
+        ("--peer-cert-allowed-cn a --peer-cert-allowed-hostname b", "mutually exclusive"),
+        ("--auto-tls --self-signed-cert-validity 0", "at least 1 year"),
+        ("--tls-min-version TLS1.1", r#"unexpected TLS version "TLS1.1""#),
+        ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "is greater than max version"),
+        ("--tls-min-version TLS1.3 --cipher-suites TLS_AES_128_GCM_SHA256", "cannot be configured"),
+        ("--tls-max-version TLS1.2 --cipher-suites TLS_AES_128_GCM_SHA256", "has no suite"),
+        ("--cipher-suites TLS_RSA_WITH_RC4_128_SHA", "has no suite"),
+        ("--cipher-suites AES", r#"unexpected TLS cipher suite "AES""#),
     ] {
         let error = load(line).expect_err(line).to_string();
-        assert!(error.contains(" is refused: "), "{line}: {error}");
+        assert!(error.contains(expected), "{line}: {error}");
     }
-    let listed = config("--initial-cluster default=https://localhost:2380");
-    let error = listed.first_start.members().expect_err("https among the members");
-    assert!(error.contains(" is refused: "), "{error}");
+}
+
+#[test]
+fn ineffective_tls_flags_cause_a_warning() {
+    for (line, expected) in [
+        ("--cert-file a --key-file b", "http://localhost:2379 is plain text"),
+        ("--cert-file a --key-file b --auto-tls", "ignoring client auto TLS"),
+        ("--peer-auto-tls --peer-trusted-ca-file a", "disables the verification of peer certificates"),
+        ("--client-cert-auth", "all of the system's CAs"),
+        ("--peer-crl-file a", "enforces neither a CRL"),
+        ("--cipher-suites TLS_RSA_WITH_RC4_128_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "RC4_128_SHA\")"),
+    ] {
+        let advice = format!("{:?}", config(line).advice);
+        assert!(advice.contains(expected), "{line}: {advice}");
+    }
+}
+
+#[test]
+fn the_flags_of_kubeadm_all_take_effect() {
+    let config = config(
+        "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=server.crt --client-cert-auth=true
+         --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true
+         --initial-advertise-peer-urls=https://10.0.0.1:2380 --initial-cluster=node=https://10.0.0.1:2380
+         --key-file=server.key --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379
+         --listen-metrics-urls=http://127.0.0.1:2381 --listen-peer-urls=https://10.0.0.1:2380 --name=node
+         --peer-cert-file=peer.crt --peer-client-cert-auth=true --peer-key-file=peer.key
+         --peer-trusted-ca-file=ca.crt --snapshot-count=10000 --trusted-ca-file=ca.crt
+         --watch-progress-notify-interval=5s",
+    );
+    assert!(config.notes.is_empty() && config.advice.is_empty(), "{config:?}");
+    assert!(config.tls.client.verifies_clients() && config.tls.peer.verifies_clients());
+    assert_eq!(config.first_start.members().unwrap().len(), 1);
+}
+
+#[test]
+fn the_security_sections_of_a_file_match_the_flags() {
+    let file = "
+trusted-ca-file: ignored-as-in-etcd
+tls-min-version: TLS1.3
+client-transport-security: {cert-file: a, key-file: b, crl-file: c, allowed-cn: [root]}
+peer-transport-security:
+  {cert-file: d, key-file: e, client-cert-file: f, client-key-file: g, client-cert-auth: true,
+   trusted-ca-file: h, crl-file: i, allowed-hostname: [j, k], skip-client-san-verification: true}";
+    let mut expected = config(
+        "--tls-min-version TLS1.3 --cert-file a --key-file b --client-crl-file c --peer-cert-file d
+         --peer-key-file e --peer-client-cert-file f --peer-client-key-file g --peer-client-cert-auth
+         --peer-trusted-ca-file h --peer-crl-file i --peer-cert-allowed-hostname j,k
+         --peer-skip-client-san-verification",
+    );
+    expected.tls.client.allowed = kvorum_tls::AllowedNames::CommonNames(vec!["root".to_owned()]);
+    assert_eq!(Config::from_settings(&flags::from_file(file).unwrap()).unwrap().tls, expected.tls);
+}
+
+#[test]
+fn the_source_address_and_server_name_for_peers_follow_from_the_flags() {
+    let urls = "--initial-advertise-peer-urls http://127.0.0.1:1,http://192.0.2.1:1";
+    assert_eq!(config(urls).tls.peer_source_ip, None);
+    let gated = config(&format!("{urls} --feature-gates SetMemberLocalAddr=true"));
+    assert_eq!(gated.tls.peer_source_ip, Some([192, 0, 2, 1].into()));
+    assert_eq!(config("--discovery-srv a.test").tls.peer_server_name.as_deref(), Some("a.test"));
+    assert_eq!(config("--discovery-srv a.test --peer-trusted-ca-file ca").tls.peer_server_name, None);
 }
 
 #[test]

@@ -49,6 +49,7 @@ pub(super) struct Checker {
     pub(super) raft: Handle,
     pub(super) state: State,
     pub(super) names: Names,
+    pub(super) tls: kvorum_tls::Connector,
     pub(super) election: Duration,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Metrics,
@@ -89,6 +90,10 @@ impl Round {
 }
 
 impl Checker {
+    fn client(&self, peer_urls: &[String]) -> Option<Client> {
+        Client::connect_to_peer(self.names.clone(), self.tls.clone(), peer_urls, self.timeouts()).ok()
+    }
+
     /// What was last found, for whoever asks; only a leader knows.
     pub(super) fn compared(&self) -> Option<Compared> {
         if self.raft.status().is_leader() { self.notes.compared.lock().clone() } else { None }
@@ -245,7 +250,7 @@ impl Checker {
     }
 
     async fn theirs(&self, member: &Member, question: Question) -> Option<Data> {
-        let client = Client::connect_by(self.names.clone(), &member.peer_urls, self.timeouts()).ok()?;
+        let client = self.client(&member.peer_urls)?;
         let answer = client.http_get(&routes::path(question)).await.ok()?;
         if answer.is_success() { serde_json::from_slice(&answer.body).ok()? } else { None }
     }
@@ -279,7 +284,7 @@ impl Checker {
     async fn tell(&self, differing: &[MemberId]) {
         let members = self.state.members();
         let told = differing.iter().filter_map(|id| members.get(*id)).map(|member| async move {
-            let client = Client::connect_by(self.names.clone(), &member.peer_urls, self.timeouts()).ok()?;
+            let client = self.client(&member.peer_urls)?;
             client.http_post(routes::LOOK_PATH).await.ok()
         });
         join_all(told).await;

@@ -1,0 +1,73 @@
+//! The I/O object of an HTTP connection.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use kvorum_tls::Stream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Sleep, sleep};
+
+/// hyper reads up to this many bytes, without a timeout, to choose between HTTP/1 and HTTP/2.
+const HTTP2_PREFACE_BYTES: usize = 24;
+
+/// A stream with a deadline for its first bytes.
+pub(super) struct Connection {
+    stream: Stream,
+    preface_bytes_left: usize,
+    deadline: Option<Pin<Box<Sleep>>>,
+    /// It is held here so that a WebSocket still counts against the connection limit.
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    pub(super) fn new(stream: Stream, permit: OwnedSemaphorePermit, timeout: Duration) -> Connection {
+        let deadline = Some(Box::pin(sleep(timeout)));
+        Connection { stream, preface_bytes_left: HTTP2_PREFACE_BYTES, deadline, _permit: permit }
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let filled = buf.filled().len();
+        let read = Pin::new(&mut this.stream).poll_read(cx, buf);
+        let Some(deadline) = &mut this.deadline else { return read };
+        if read.is_pending() {
+            return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
+        }
+        this.preface_bytes_left = this.preface_bytes_left.saturating_sub(buf.filled().len() - filled);
+        if this.preface_bytes_left == 0 {
+            this.deadline = None;
+        }
+        read
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
