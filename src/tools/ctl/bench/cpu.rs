@@ -86,7 +86,7 @@ fn holds_one_of(pid: u32, sockets: &HashSet<String>) -> bool {
 }
 
 /// Host and port of an endpoint such as `http://10.0.0.1:2379`.
-pub(super) fn host_and_port(endpoint: &str) -> Option<(String, u16)> {
+fn host_and_port(endpoint: &str) -> Option<(String, u16)> {
     let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
     let (host, port) = rest.split('/').next()?.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))

@@ -6,6 +6,7 @@
 mod cpu;
 mod grpc;
 mod load;
+mod operation;
 mod report;
 mod versus;
 
@@ -14,7 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_client::{Client, Error};
 use kvorum_core::types::MemberId;
-use load::{Load, Operation};
+use load::Load;
+use operation::Operation;
 use report::Report;
 
 use super::fail::{Exit, Failure};
@@ -62,25 +64,27 @@ async fn measure_and_print(mut session: Session, operation: Operation) -> Result
         at_most: None,
         per_second: u64::try_from(flags.int("rate")).map_err(|_| below_zero("rate"))?,
     };
-    let endpoints = match flags.bool("target-leader") {
-        true => vec![leader_endpoint(&client).await?],
-        false => client.endpoints().map(str::to_owned).collect(),
+    let target = match flags.bool("target-leader") {
+        true => leader(&client).await?,
+        false => client.clone(),
     };
     let servers = servers(&client, flags.text("server-pids"))?;
-    let report = measure(&load, &endpoints, &servers).await?;
+    let report = measure(&load, &target, &servers).await?;
     print(if flags.bool("json") { report.json() } else { report.text() })
 }
 
-/// Runs a load with the servers' and our own CPU counted around it.
-async fn measure(load: &Load, endpoints: &[String], servers: &[u32]) -> Result<Report, Failure> {
+/// Runs a load and measures its CPU time, which excludes authentication and connection setup.
+async fn measure(load: &Load, client: &Client, servers: &[u32]) -> Result<Report, Failure> {
+    client.authenticate().await?;
+    let workers = load::connect(load, client).await.map_err(|error| Failure::new(Exit::Failed, error))?;
     let before = cpu::Usage::now(servers);
-    let figures = load::run(load, endpoints).await?;
+    let figures = load::run(load, workers).await;
     let used = cpu::Usage::now(servers).since(&before);
     Ok(Report::new(load, figures, used))
 }
 
-/// The endpoint whose member says that it leads.
-async fn leader_endpoint(client: &Client) -> Result<String, Failure> {
+/// Returns a client for the leader's endpoint.
+async fn leader(client: &Client) -> Result<Client, Failure> {
     for member in client.each() {
         let status = match member.status().await {
             Ok(status) => status,
@@ -90,7 +94,7 @@ async fn leader_endpoint(client: &Client) -> Result<String, Failure> {
         };
         let me = status.header.map(|header| MemberId(header.member_id));
         if me == Some(MemberId(status.leader)) {
-            return Ok(member.endpoints().map(str::to_owned).collect());
+            return Ok(member);
         }
     }
     Err(Failure::new(Exit::Failed, "no endpoint is the leader; list all members in --endpoints"))

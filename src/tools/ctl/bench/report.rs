@@ -4,7 +4,8 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use super::cpu::Used;
-use super::load::{Figures, Load, Operation};
+use super::load::{Figures, Load};
+use super::operation::Operation;
 
 /// The figures of one run.
 #[derive(Clone, Debug)]
@@ -105,6 +106,13 @@ fn describe(load: &Load) -> String {
             if *serializable { "serializable" } else { "linearizable" },
             if range_end.is_empty() { "get" } else { "range" }
         ),
+        Operation::Grant => "lease grant".to_owned(),
+        Operation::KeepAlive { leases } => format!("keep-alive among {leases} leases"),
+        Operation::ListPage { objects, page_size } => format!("page of {page_size} out of {objects} keys"),
+        Operation::Update => "update transaction".to_owned(),
+        Operation::Notify { watchers_per_stream } => {
+            format!("put delivered to {} watchers", watchers_per_stream * load.connections)
+        }
     };
     let plural = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     format!("{what}, {} on {}", plural(load.clients, "client"), plural(load.connections, "connection"))
