@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::index::{Index, Segment};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::writer::{Files, file_name, files};
-use super::{Error, Record};
+use super::{Entry, Error, Record};
 use crate::UnsupportedVersion;
 use crate::fs::{File, Fs};
 
@@ -136,6 +136,9 @@ impl Reader {
     }
 
     fn apply(&self, index: &mut Index, record: &Record, place: Place) -> Result<(), Error> {
+        if !has_valid_index(record) {
+            return Err(self.corrupt(place.offset, "the log index is out of range"));
+        }
         if let Record::Entry(entry) = record {
             if index.purged_through().is_some_and(|through| entry.index <= through) {
                 return Ok(());
@@ -190,7 +193,7 @@ impl Reader {
         while !is_sealed && let Some((content, taken)) = header.decode_record(self.rest(end), end) {
             match content {
                 Content::Batch { durable: place } if place.sequence == self.sequence => {
-                    durable = place.offset
+                    durable = place.offset.min(end)
                 }
                 Content::Batch { .. } | Content::Record(_) | Content::Unknown { .. } => {}
                 Content::End => is_sealed = true,
@@ -211,6 +214,16 @@ impl Reader {
 
     fn corrupt(&self, offset: u64, what: &str) -> Error {
         Error::Corrupt { path: self.path.clone(), offset, what: what.to_owned() }
+    }
+}
+
+/// Returns whether the record's log index is small enough that counting on from it cannot overflow.
+pub(super) fn has_valid_index(record: &Record) -> bool {
+    match record {
+        Record::Entry(Entry { index, .. })
+        | Record::TruncateAfter(Some(index))
+        | Record::Purged { through: index, .. } => i64::try_from(*index).is_ok(),
+        Record::TruncateAfter(None) | Record::Vote(_) | Record::Committed(_) => true,
     }
 }
 

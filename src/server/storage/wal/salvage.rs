@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::Record;
 use super::index::{Index, Segment};
-use super::recovery::Reader;
+use super::recovery::{Reader, has_valid_index};
 use super::segment::{Content, HEADER_BYTES, Header, Place};
 use super::writer::files;
 use crate::fs::{File, Fs};
@@ -70,6 +70,7 @@ impl Pieces {
     fn take(&mut self, record: &Record, place: Place) {
         match record {
             Record::Purged { .. } => return,
+            _ if !has_valid_index(record) => return self.part(),
             Record::TruncateAfter(_) => self.ended.iter_mut().for_each(|piece| piece.note(record)),
             Record::Entry(entry) if self.last.last().is_some_and(|last| last + 1 != entry.index) => {
                 self.part()

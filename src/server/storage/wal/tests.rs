@@ -731,3 +731,22 @@ fn segment_in_memory() -> Segment {
     let file = Forgetful::default().create(Path::new("/segment")).unwrap();
     Segment { header: Header { sequence: 1, salt: 9 }, file, greatest: None }
 }
+
+#[test]
+fn impossible_numbers_with_valid_checksums_do_not_panic() {
+    let disk_with = |durable: u64, record: Record| {
+        let (disk, header) = (Forgetful::default(), Header { sequence: 1, salt: 7 });
+        let mut bytes = header.encode().to_vec();
+        header.push_batch(&mut bytes, 0, Place { sequence: 1, offset: durable });
+        header.push_record(&mut bytes, 0, &record);
+        disk.create(&Path::new(FOLDER).join(file_name(1))).unwrap().write_at(&bytes, 0).unwrap();
+        disk
+    };
+    let purged = Record::Purged { through: u64::MAX, position: Bytes::new() };
+    for record in [entry(u64::MAX, 1), Record::TruncateAfter(Some(u64::MAX)), purged] {
+        let disk = disk_with(0, record);
+        assert!(matches!(open(&disk), Err(Error::Corrupt { .. })));
+        assert_eq!(Look::pieces(&disk, Path::new(FOLDER)).unwrap()[0].recovered.last, None);
+    }
+    assert_eq!(open(&disk_with(u64::MAX, entry(0, 1))).unwrap().1.last, Some(0));
+}
