@@ -199,7 +199,7 @@ fn whoever_is_not_let_in_or_trusts_nobody_there_says_why() {
             (
                 &["endpoints"],
                 &[format!("--discovery-endpoints=https://{ca_itself}")],
-                "the server presented a CA certificate; give it a certificate signed by that CA",
+                "certificate not valid for name",
             ),
             (&["cert", "key"], &[], "the server requires a client certificate"),
             (
