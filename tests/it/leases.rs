@@ -72,18 +72,6 @@ fn a_deposed_leader_does_not_expire_a_lease_that_was_renewed_elsewhere() {
 }
 
 #[test]
-fn a_new_cluster_grants_leases_before_its_last_member_starts() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::prepare(bench, Plan::default());
-        cluster.members[..2].iter_mut().for_each(|member| member.start());
-        cluster.members[0].ready().await;
-        let id = grant(cluster.members[0].client(), LIMIT).await;
-        cluster.start().await;
-        assert!(exists(cluster.members[2].client(), id).await);
-    });
-}
-
-#[test]
 fn revoking_100_000_keys_keeps_the_leader() {
     our_story(Turn::Alone, LIMIT, async |bench| {
         let mut cluster = Cluster::form(bench, Plan::default()).await;

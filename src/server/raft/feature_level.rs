@@ -2,7 +2,6 @@
 //!
 //! 1. Members exchange their [`MemberLevels`] when they connect.
 //! 2. The leader appends `RaiseFeatureLevel` once every member, learners included, is connected and allows it.
-//!    It waits only briefly for a member that has never started, so a new cluster is usable with a majority.
 //! 3. Each member marks its data directory with the new level before it stores that entry or a snapshot that
 //!    includes it. An older binary then refuses the directory, and the member refuses older peers.
 //! 4. A command is proposed only if the applied level covers `Command::feature_level`. The proposer checks this,
@@ -26,9 +25,6 @@ use super::types::{CommittedLeaderId, OnAnswer, RaftTerm};
 
 /// How often the leader checks whether it can raise the level.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// How long a leader waits for a member that has never started.
-const FIRST_START_GRACE: Duration = Duration::from_secs(3);
 
 /// Raises the level while this member leads. Returns once the cluster has the highest level that this member allows.
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -73,21 +69,7 @@ fn allowed_levels(shared: &Shared) -> Vec<Option<FeatureLevel>> {
     let levels = |id: MemberId| -> Option<MemberLevels> {
         if id == shared.me { Some(shared.levels.get()) } else { shared.peers.get(id)?.levels() }
     };
-    let allowed = membership.nodes().map(|(id, _)| (*id, levels(*id).map(|levels| levels.allowed)));
-    allowed
-        .filter(|(id, level)| level.is_some() || !has_never_started(shared, *id))
-        .map(|(_, level)| level)
-        .collect()
-}
-
-/// A member publishes its client URLs when it first starts.
-fn has_never_started(shared: &Shared, id: MemberId) -> bool {
-    let members = shared.state.members();
-    let has_published = |id| members.get(id).map(|member| !member.client_urls.is_empty());
-    shared.state.applied().1 == shared.status().term
-        && shared.leader_clock.elected().is_some_and(|at| at.elapsed() >= FIRST_START_GRACE)
-        && has_published(shared.me) == Some(true)
-        && has_published(id) == Some(false)
+    membership.nodes().map(|(id, _)| Some(levels(*id)?.allowed)).collect()
 }
 
 /// Waits until the level is as high as the members allow, but at most for a request timeout.
