@@ -21,6 +21,7 @@ IMAGES  := $(abspath $(CARGO_TARGET_DIR))/images
 TEST_IMAGES = $(BIN)/test-images
 TOOLS   := $(or $(KVORUM_TOOLS_BIN),$(or $(KVORUM_TOOLS),$(HOME)/.cache/kvorum-tools)/bin)
 export KVORUM_TOOLS_BIN := $(TOOLS)
+FUZZ    := --manifest-path tests/fuzz/Cargo.toml
 SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/images/*.sh docs/examples/*/*.sh)
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
@@ -91,7 +92,7 @@ conformance: ## run etcd's own test suites, or some tests with TESTS="name ...";
 	tests/conformance/run.sh $(if $(JOBS),-j $(JOBS)) -o $(CARGO_TARGET_DIR)/conformance \
 	  $(or $(SERVER),$(BIN)/kvorum) $(foreach test,$(TESTS),'$(test)')
 
-fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."
+fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."; FUZZ_SECONDS=n
 	$(if $(HOST),tests/fuzz/run.sh $(TARGETS))
 
 # One test at a time, because each one uses all cores.
@@ -105,6 +106,7 @@ mutants: ## run cargo-mutants on the planner for up to 15 minutes; SHARD=k/n sel
 verify: ## check formatting, lints, doc comments, licenses and dependencies
 	$(if $(HOST),tests/tools/install.sh lint)
 	cargo fmt --all --check
+	cargo fmt $(FUZZ) --check
 	$(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR $(SCRIPTS)
 	tests/tidy/go.sh
 	tests/tidy/examples.sh
@@ -113,12 +115,17 @@ verify: ## check formatting, lints, doc comments, licenses and dependencies
 	cargo clippy --all-targets --locked -- -D warnings
 # --all-targets omits the tests with `test = false`. Only those are compiled here.
 	cargo clippy --test '*' --locked -- -D warnings
+# CUSTOM_LIBFUZZER_PATH skips the C++ build of libFuzzer, which clippy does not link.
+	CUSTOM_LIBFUZZER_PATH=/unused/libfuzzer.a \
+	  cargo clippy $(FUZZ) --target-dir $(CARGO_TARGET_DIR) --locked -- -D warnings
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet
 
 fix: generate ## format the code, apply lint fixes and update generated files
 	cargo clippy --fix --allow-dirty --allow-staged --all-targets
 	cargo clippy --fix --allow-dirty --allow-staged --test '*'
 	cargo fmt --all
+	cargo fmt $(FUZZ)
+	cargo update $(FUZZ) --workspace
 
 generate: ## update the CRD, install.yaml, the generated docs and the planner traces
 	tests/tools/install.sh helm
