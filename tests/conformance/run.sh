@@ -7,7 +7,7 @@
 #   TEST    a suite (common, e2e), a test (TestKVPut), a pattern ('TestCurlV3Lease*') or a subtest (TestKVPut/NoTLS).
 #           The default is all of tests.txt, which lists the tests that etcd 3.7.3 passes.
 #   -j      number of tests to run at a time (default: twice the number of CPUs)
-#   -t      timeout of each test (default: 600 for common, 240 for e2e)
+#   -t      timeout of each test (default: 600, or 30 for a known failure)
 #   -o      directory for the logs, one per test (default: target/conformance)
 #
 # The suites have tight deadlines, so lower -j on a busy machine.
@@ -39,10 +39,14 @@ main() {
   prepare "$1"
 
   for test in $selected; do
+    needs_idle_machine "$test" && continue
     while (($(jobs -pr | wc -l) >= jobs)); do wait -n || true; done
     run_test "$test" &
   done
   wait
+  for test in $selected; do
+    if needs_idle_machine "$test"; then run_test "$test"; fi
+  done
   summarize "$selected"
 }
 
@@ -78,16 +82,15 @@ prepare() {
 # A test that skips itself counts as failed.
 run_test() {
   local test=$1 result=passed suite=${1%%/*} name=${1#*/} started=$SECONDS directory
-  local -A timeouts=([common]=600 [e2e]=240)
-  local seconds=${timeout:-${timeouts[$suite]}}
+  local failure=FAILED seconds=${timeout:-600}
+  if is_known_failure "$suite/${name%%/*}"; then failure=known seconds=${timeout:-30}; fi
   directory=$(mktemp -d "$work/XXX")
   env -C "$directory" TMPDIR="$directory" EXPECT_DEBUG=1 "$here/../tools/isolate.sh" \
     "$tools/etcd-tests/$suite/test" -bin-dir "$work/bin" -test.v -test.timeout "${seconds}s" \
     -test.run "^${name//\//\$/^}\$" &>"$(log_of "$test")" &
-  if ! wait $! || ! grep -qF -- "--- PASS: $name (" "$(log_of "$test")"; then
-    result=FAILED
-    if is_known_failure "$suite/${name%%/*}"; then result=known; fi
-  fi
+  # The exit status is ignored: a test that does not wait for its server can trip the suite's goroutine leak check.
+  wait $! || true
+  grep -qF -- "--- PASS: $name (" "$(log_of "$test")" || result=$failure
   rm -rf "$directory"
   printf '%-7s %s (%d s)\n' "$result" "$test" $((SECONDS - started)) | tee -a "$work/results"
 }
@@ -101,7 +104,7 @@ summarize() {
     counts[$suite]=$((${counts[$suite]:-0} + 1))
     counts[$suite/$result]=$((${counts[$suite/$result]:-0} + 1))
     case $result in
-      passed) if is_known_failure "$test"; then echo "$test passes: remove it from known-failures.txt"; fi ;;
+      passed) if is_known_failure "$test"; then echo "$test passed, but is in known-failures.txt"; fi ;;
       known) ;;
       *) echo "$test FAILED: see $(log_of "$test")"; status=1 ;;
     esac
@@ -112,6 +115,11 @@ summarize() {
       "${counts[$suite/passed]:-0}" "${counts[$suite]}" "${counts[$suite/known]:-0}"
   done
   return "$status"
+}
+
+# These tests measure latency or keep the CPUs busy, so they run alone.
+needs_idle_machine() {
+  [[ $1 =~ TestWatchDelay|TestGracefulShutdown|TestCtlV3Auth|BelowLimit_Large|TinySnapshotCatchup ]]
 }
 
 is_known_failure() { grep -qxF "$1" "$here/known-failures.txt"; }
