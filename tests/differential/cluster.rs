@@ -51,7 +51,7 @@ impl Cluster {
     /// Starts a cluster and waits until every member of it serves and has told its name, which costs log
     /// entries but no revision.
     pub(crate) async fn start(bench: &Bench, server: Server, size: usize) -> anyhow::Result<Cluster> {
-        let flags = vec!["--watch-progress-notify-interval=200ms".to_owned()];
+        let flags = vec!["--watch-progress-notify-interval=200ms".to_owned(), "--bcrypt-cost=4".to_owned()];
         let plan = Plan { server, members: size, flags, election: ELECTION, ..Plan::steady() };
         let processes = common::cluster::Cluster::form(bench, plan).await;
         let mut cluster = Cluster { members: Vec::new(), id: 0, founders: size, processes };
@@ -190,6 +190,10 @@ impl Member {
 }
 
 impl Clients {
+    pub(crate) fn channel(&self) -> Channel {
+        self.channel.clone()
+    }
+
     pub(crate) fn kv(&self) -> KvClient<Channel> {
         KvClient::new(self.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)

@@ -14,6 +14,7 @@ mod answers;
 mod cluster;
 mod generate;
 mod rounds;
+mod services;
 mod stories;
 mod watches;
 
@@ -63,6 +64,14 @@ fn random_requests_to_a_single_member() {
 #[test]
 fn random_requests_to_three_members() {
     tell(async |bench| rounds::run(pair(bench, 3).await?, seed(), duration()).await);
+}
+
+#[test]
+fn leases_auth_locks_and_gateway() {
+    tell(async |bench| {
+        bench.note(&services::run(pair(bench, 1).await?, seed(), duration() / 2).await?);
+        Ok(())
+    });
 }
 
 #[test]

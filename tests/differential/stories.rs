@@ -165,12 +165,9 @@ async fn streams(pair: &mut Pair) {
     for limit in [0, 1, 9, 10, 11, 29, 30, 31, 49, 50, 51] {
         for (count_only, keys_only) in [(false, false), (false, true), (true, false)] {
             let request = pb::RangeRequest { limit, count_only, keys_only, ..all.clone() };
-            // Ours passes over a target without an order, by which etcd would sort each chunk.
-            let by_value = pb::range_request::SortTarget::Value as i32;
-            let ours = pb::RangeRequest { sort_target: by_value, ..request.clone() };
             let mut answers = Vec::new();
-            for (cluster, request) in pair.clusters.iter().zip([ours, request]) {
-                answers.push(range_stream(&cluster.members[0].clients(), request).await);
+            for cluster in &pair.clusters {
+                answers.push(range_stream(&cluster.members[0].clients(), request.clone()).await);
             }
             pair.compare(&format!("stream of at most {limit}, {count_only}, {keys_only}"), answers);
         }
