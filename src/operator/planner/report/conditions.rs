@@ -125,7 +125,9 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
     let running = observed.processes.values().any(|process| process.state == ProcessState::Running);
     let answers = observed.answers.values().any(|answer| !matches!(answer, Answer::Silent { .. }));
     if running && !answers {
-        let message = "members are running, but the operator cannot reach any of them".to_owned();
+        let message = "members are running, but the operator cannot reach any of them; check the network, \
+             and that authentication is disabled"
+            .to_owned();
         return (ConditionStatus::Unknown, StaleView, message);
     }
     (ConditionStatus::False, QuorumLost, "no member can reach a quorum".to_owned())
