@@ -1,6 +1,7 @@
 //! A cluster that can begin again, of real etcd or of ours: the same addresses, the same identities, no data.
 
 use kvorum::client::Consistency;
+use kvorum::proto::etcdserverpb::LeaseGrantRequest;
 
 use crate::common::address::Address;
 use crate::common::bench::Bench;
@@ -26,7 +27,7 @@ impl Place {
             server: server.clone(),
             members: self.0.len(),
             // Nobody pulls the plug.
-            flags: vec!["--unsafe-no-fsync".to_owned()],
+            flags: vec!["--unsafe-no-fsync".to_owned(), "--bcrypt-cost=4".to_owned()],
             ..timing
         };
         let mut cluster = Cluster::prepare_at(bench, plan, &self.0);
@@ -58,6 +59,16 @@ impl Asked {
     /// As `--endpoints` takes them.
     pub(super) fn endpoints(&self) -> Vec<String> {
         self.0.members.iter().map(|member| endpoint(&member.client_url)).collect()
+    }
+
+    pub(super) async fn grant_lease(&self, id: i64) {
+        self.0.client().call(&LeaseGrantRequest { id, ttl: 3600 }).await.expect("the lease is granted");
+    }
+
+    /// Kills all members and starts them again with their data.
+    pub(super) async fn restart(&mut self) {
+        self.0.members.iter_mut().for_each(|member| member.kill());
+        self.0.start().await;
     }
 
     pub(super) fn first_peer_url(&self) -> &str {

@@ -8,11 +8,12 @@ use prost::encoding::decode_varint;
 
 use super::server::{Asked, Place};
 use super::tool::{Run, Tool};
+use crate::common::address::Address;
 use crate::common::bench::{Bench, Turn, story};
 use crate::common::tools::{self, Server};
 
 /// A story runs a tool some hundred times at each of six clusters.
-const LIMIT: Duration = Duration::from_secs(900);
+pub(super) const LIMIT: Duration = Duration::from_secs(900);
 
 /// One command line.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,9 @@ pub(super) struct Step {
     /// Its answer tells of sizes or indexes that differ from one cluster to the next.
     alone: bool,
     moves_leader: bool,
+    ignores_error_text: bool,
+    masked_labels: &'static [&'static str],
+    lease: Option<i64>,
 }
 
 impl Step {
@@ -86,6 +90,21 @@ impl Step {
         self
     }
 
+    /// Compares only whether there is an error message, because each tool words this one itself.
+    pub(super) fn any_error_text(self) -> Step {
+        Step { ignores_error_text: true, ..self }
+    }
+
+    /// Ignores the decimal or hexadecimal number after each label in the output.
+    pub(super) fn mask_after(self, labels: &'static [&'static str]) -> Step {
+        Step { masked_labels: labels, ..self }
+    }
+
+    /// Grants a lease with a fixed ID first, which no command can do.
+    pub(super) fn with_lease(self, id: i64) -> Step {
+        Step { lease: Some(id), ..self }
+    }
+
     pub(super) fn names_endpoints(&self) -> bool {
         self.args.iter().any(|arg| arg.to_string_lossy().starts_with("--endpoints"))
             || self.env.iter().any(|(name, _)| name == "ETCDCTL_ENDPOINTS")
@@ -138,17 +157,36 @@ pub(super) fn tell(size: usize, steps: &[Step]) {
     });
 }
 
-/// Tells a story that needs no server.
+/// Compares etcdctl on a one-member etcd with kvorumctl on each of `servers`.
+pub(super) fn compare_on(servers: &[Server], steps: &[Step]) {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut telling = Telling { bench, place: Place::new(1), steps, differences: Vec::new() };
+        let expected = telling.by(&Tool::etcdctl(), None, &tools::etcd()).await;
+        for server in servers {
+            let actual = telling.by(&Tool::ours(bench.folder()), None, server).await;
+            telling.hold(if server.is_ours { "on Kvorum" } else { "on etcd" }, &expected, &actual);
+        }
+        finish(&telling.differences);
+    });
+}
+
+/// Compares the tools on an address where no server listens.
 pub(super) fn tell_alone(steps: &[Step]) {
     story(Turn::Shared, LIMIT, async |bench| {
-        let (etcdctl, ours) = (Tool::etcdctl(), Tool::ours(bench.folder()));
-        let mut differences = Vec::new();
-        for step in steps {
-            let (want, got) = (heard(&etcdctl, step, None).await, heard(&ours, step, None).await);
-            compare("without a server", step, &want, &got, &mut differences);
-        }
-        finish(&differences);
+        let address = Address::claim();
+        compare_tools(&Tool::etcdctl(), &Tool::ours(bench.folder()), &address.client_url(), steps).await;
     });
+}
+
+/// Runs each step with both tools on the same endpoints, and panics with all differences.
+pub(super) async fn compare_tools(reference: &Tool, ours: &Tool, endpoints: &str, steps: &[Step]) {
+    let mut differences = Vec::new();
+    for step in steps {
+        let expected = heard(reference, step, Some(endpoints)).await;
+        let actual = heard(ours, step, Some(endpoints)).await;
+        compare(reference.name, step, &expected, &actual, &mut differences);
+    }
+    finish(&differences);
 }
 
 /// One story, told again and again at the same place.
@@ -169,6 +207,9 @@ impl Telling<'_> {
         let mut runs = Vec::new();
         for step in self.steps {
             let step = step.filled(&names(&mut cluster, &founders, added).await);
+            if let Some(id) = step.lease {
+                cluster.grant_lease(id).await;
+            }
             let run = match other.filter(|_| step.only_reads) {
                 Some(other) => {
                     beside_each_other(teller, other, &step, &endpoints, &mut self.differences).await
@@ -240,12 +281,20 @@ async fn names(cluster: &mut Asked, founders: &[u64], added: u64) -> Vec<(&'stat
 async fn heard(tool: &Tool, step: &Step, endpoints: Option<&str>) -> Run {
     let run = tool.run(step, endpoints).await;
     let out = masked_times(&masked_term(run.out, step), step);
-    Run { out, err: masked_err(&run.err), code: run.code }
+    let out = step.masked_labels.iter().fold(out, |out, label| without_number(&out, label.as_bytes()));
+    let ignores_text = step.ignores_error_text && run.err.contains("Error: ");
+    Run { out, err: if ignores_text { "Error".to_owned() } else { masked_err(&run.err) }, code: run.code }
 }
 
 /// The term counts elections, which each cluster holds as often as it happens to need them.
 fn masked_term(out: Vec<u8>, step: &Step) -> Vec<u8> {
     if step.args.iter().any(|arg| arg == "protobuf") {
+        // Lease commands print a bare header.
+        if step.args[0] == "lease"
+            && let Ok(header) = pb::ResponseHeader::decode(&out[..])
+        {
+            return pb::ResponseHeader { raft_term: 0, ..header }.encode_to_vec();
+        }
         return without_term(&out);
     }
     let labels: [&[u8]; 2] = [b"\"raft_term\":", b"\"RaftTerm\" : "];
@@ -258,7 +307,7 @@ fn without_number(mut out: &[u8], label: &[u8]) -> Vec<u8> {
     while let Some(at) = out.windows(label.len()).position(|window| window == label) {
         let (before, behind) = out.split_at(at + label.len());
         masked.extend_from_slice(before);
-        out = &behind[behind.iter().take_while(|byte| byte.is_ascii_digit()).count()..];
+        out = &behind[behind.iter().take_while(|byte| byte.is_ascii_hexdigit()).count()..];
     }
     masked.extend_from_slice(out);
     masked
@@ -302,6 +351,8 @@ fn behind_field(mut bytes: &[u8]) -> Option<&[u8]> {
 /// Log lines carry times and addresses of memory; usage texts are worded by each program for itself.
 fn masked_err(err: &str) -> String {
     let lines = err.lines().filter(|line| !line.starts_with("{\"level\":"));
+    // Even without a terminal, etcdctl runs stty for password prompts and draws progress bars.
+    let lines = lines.filter(|line| !line.starts_with("stty: ") && !line.contains(" p/s"));
     let mut kept: Vec<_> = lines.take_while(|line| !line.starts_with("Usage:")).collect();
     // A transaction's bad request is told behind the usage text.
     kept.extend(

@@ -4,11 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
-use tokio::process::Command;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::timeout;
 
 use super::story::Step;
 use crate::common::tools::tool;
+use crate::common::wait::{holds, until};
 
 /// No line takes longer; the tools themselves give up after five seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -46,6 +49,10 @@ impl Tool {
         Tool { name: "etcdctl 3.5", path: tool("etcdctl-3.5"), endpoints: Endpoints::Flag }
     }
 
+    pub(super) fn etcdutl() -> Tool {
+        Tool { name: "etcdutl", path: tool("etcdutl"), endpoints: Endpoints::Variable }
+    }
+
     /// Our program, linked as `etcdctl` into `folder`.
     pub(super) fn ours(folder: &Path) -> Tool {
         let path = folder.join("etcdctl");
@@ -56,6 +63,32 @@ impl Tool {
     }
 
     pub(super) async fn run(&self, step: &Step, endpoints: Option<&str>) -> Run {
+        let run = timeout(PATIENCE, heard(self.command(step, endpoints), step)).await;
+        run.unwrap_or_else(|_| panic!("{}: {} does not end", self.name, step.shown()))
+    }
+
+    /// Runs a line that must succeed, and returns its output.
+    pub(super) async fn output(&self, line: &str, endpoints: &str) -> String {
+        let run = self.run(&Step::line(line), Some(endpoints)).await;
+        assert_eq!(run.code, Some(0), "{} {line}: {}", self.name, run.err);
+        String::from_utf8_lossy(&run.out).into_owned()
+    }
+
+    /// Repeats a line until its output ends with `expected`.
+    pub(super) async fn wait_for(&self, line: &str, endpoints: &str, expected: &str) {
+        until(&format!("{line:?} to print {expected:?}"), PATIENCE, async || {
+            let run = self.run(&Step::line(line), Some(endpoints)).await;
+            holds(run.out.ends_with(expected.as_bytes()), (String::from_utf8_lossy(&run.out), &run.err))
+        })
+        .await;
+    }
+
+    pub(super) fn spawn(&self, line: &str, endpoints: &str) -> Background {
+        let mut child = self.command(&Step::line(line), Some(endpoints)).spawn().expect("the tool starts");
+        Background { lines: BufReader::new(child.stdout.take().expect("it is piped")).lines(), child }
+    }
+
+    fn command(&self, step: &Step, endpoints: Option<&str>) -> Command {
         let mut command = Command::new(&self.path);
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("ETCDCTL_") {
@@ -70,8 +103,41 @@ impl Tool {
         }
         command.args(&step.args).envs(step.env.iter().cloned()).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let run = tokio::time::timeout(PATIENCE, heard(command, step)).await;
-        run.unwrap_or_else(|_| panic!("{}: {} does not end", self.name, step.shown()))
+        command
+    }
+}
+
+/// A running tool. Dropping it kills the process.
+pub(super) struct Background {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Background {
+    /// Returns the next line of output, or `None` at its end.
+    pub(super) async fn line(&mut self) -> Option<String> {
+        timeout(PATIENCE, self.lines.next_line()).await.expect("the tool prints a line").unwrap()
+    }
+
+    /// Reads a key and its value in the simple format.
+    pub(super) async fn key_value(&mut self) -> (String, String) {
+        (self.line().await.expect("a key"), self.line().await.expect("a value"))
+    }
+
+    pub(super) fn interrupt(self) -> Background {
+        let pid =
+            self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("the tool is running");
+        kill_process(pid, Signal::INT).unwrap();
+        self
+    }
+
+    /// Checks the exit code and the last line of standard error, and that there is no more output.
+    pub(super) async fn expect_exit(mut self, code: i32, error: &str) {
+        assert_eq!(self.line().await, None);
+        let output = self.child.wait_with_output().await.unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let last = stderr.lines().rfind(|line| !line.starts_with('{')).unwrap_or_default();
+        assert_eq!((output.status.code(), last), (Some(code), error));
     }
 }
 

@@ -1,0 +1,80 @@
+//! `lease`, `lock` and `elect`.
+
+use crate::common::bench::{Turn, story};
+use crate::common::tools;
+use crate::server::Place;
+use crate::story::{LIMIT, compare_on};
+use crate::tool::Tool;
+use crate::{in_all_formats, run};
+
+const REMAINING: &[&str] = &["remaining(", "\"ttl\":", "\"TTL\" : "];
+const LEASE_ID: &[&str] = &["lease ", "\"ID\":", "\"ID\" : ", "queue/"];
+
+#[test]
+fn leases_and_locks_match_etcdctl() {
+    let mut steps = in_all_formats(&[
+        run("lease list"),
+        run("put a 1 --lease=1f").with_lease(0x1f),
+        run("lease list --hex"),
+        run("lease timetolive 1f").mask_after(REMAINING),
+        run("lease timetolive 1f --keys --hex").mask_after(REMAINING),
+        run("lease keep-alive 1f --once"),
+        run("lease revoke 1f").any_error_text(),
+        run("lease timetolive 1f --keys"),
+        run("lease keep-alive 1f"),
+    ]);
+    steps.extend(in_all_formats(&[run("lease grant 3600").mask_after(LEASE_ID)]));
+    steps.extend([
+        run("lease revoke 1f"),
+        run("lease keep-alive 1f --once"),
+        run("lease grant 99999999999"),
+        run("lease keep-alive -- -2a").with_lease(-0x2a).until("keepalived"),
+        run("lock queue -- sh -c").arg("echo $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 7").mask_after(LEASE_ID),
+        run("lock queue --ttl=0 -- sh -c").arg("kill $$"),
+        run("lock queue nonexistent-program"),
+        run("get queue --prefix"),
+        run("put election/2 older"),
+        run("put election/1 newer"),
+        run("elect -l election -w json").until("kvs"),
+        run("elect queue proposal").until("proposal").mask_after(LEASE_ID),
+    ]);
+    compare_on(&[tools::etcd(), tools::server()], &steps);
+}
+
+#[test]
+fn locks_and_elections_are_shared_with_etcdctl_across_a_restart() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Place::new(1).begin(bench, &tools::server()).await;
+        let at = &cluster.endpoints()[0];
+        let (etcdctl, ours) = (Tool::etcdctl(), Tool::ours(bench.folder()));
+        let wait_for_keys = async |count: usize| {
+            ours.wait_for("get q --prefix --count-only -w fields", at, &format!(": {count}\n")).await;
+        };
+
+        let mut observer = ours.spawn("elect -l q", at);
+        let mut first = etcdctl.spawn("elect q first", at);
+        assert_eq!(observer.key_value().await, first.key_value().await);
+        let impatient = ours.spawn("lock q --ttl=60 echo acquired", at);
+        wait_for_keys(2).await;
+        let mut second = ours.spawn("elect q second", at);
+        wait_for_keys(3).await;
+        impatient.interrupt().expect_exit(1, "Error: context canceled").await;
+        let mut third = etcdctl.spawn("lock q --ttl=60", at);
+        wait_for_keys(3).await;
+
+        cluster.restart().await;
+        first.interrupt().expect_exit(0, "").await;
+        let (key, proposal) = second.key_value().await;
+        assert_eq!(observer.key_value().await, (key.clone(), proposal));
+        ours.output(&format!("put {key} changed --ignore-lease"), at).await;
+        assert_eq!(observer.key_value().await.1, "changed");
+        second.interrupt().expect_exit(0, "").await;
+        assert_eq!(observer.key_value().await, third.key_value().await);
+        observer.interrupt().expect_exit(0, "").await;
+
+        let mut holder = ours.spawn("lock other --ttl=5", at);
+        let (key, _) = holder.key_value().await;
+        ours.output(&key.replace("other/", "lease revoke "), at).await;
+        holder.expect_exit(1, "Error: session expired").await;
+    });
+}
