@@ -3,7 +3,11 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
+use http_body_util::{BodyExt, Full};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use kvorum::proto::etcdserverpb::{self as pb, kv_client::KvClient, request_op::Request};
 use kvorum::proto::health::health_check_response::ServingStatus;
 use kvorum::proto::health::health_client::HealthClient;
@@ -31,15 +35,21 @@ async fn pipe(command: &mut Command, input: &[u8]) -> std::process::Output {
     child.wait_with_output().await.unwrap()
 }
 
-/// Sends one message with curl, which does not interpret gRPC headers. Returns the headers and trailers, and the body.
+/// Sends one message over plain HTTP/2. Returns the headers and trailers, and the body.
 async fn send(member: &Member, path: &str, headers: &[&str], message: &[u8]) -> (String, Vec<u8>) {
     let is_compressed = headers.iter().any(|header| header.starts_with("grpc-encoding"));
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
-    let mut curl = Command::new("curl");
-    curl.args("-sS --noproxy * --http2-prior-knowledge -D /dev/stderr --data-binary @-".split(' '));
-    curl.args(headers.iter().flat_map(|header| ["-H", header])).arg(format!("{}{path}", member.client_url));
-    let output = pipe(&mut curl, &[&[u8::from(is_compressed)][..], &length, message].concat()).await;
-    (text(&output.stderr), output.stdout)
+    let body = Bytes::from([&[u8::from(is_compressed)][..], &length, message].concat());
+    let mut request = http::Request::post(format!("{}{path}", member.client_url));
+    for (name, value) in headers.iter().map(|header| header.split_once(": ").unwrap()) {
+        request = request.header(name, value);
+    }
+    let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
+    let (head, body) = client.request(request.body(Full::new(body)).unwrap()).await.unwrap().into_parts();
+    let body = body.collect().await.unwrap();
+    let fields = head.headers.iter().chain(body.trailers().into_iter().flatten());
+    let lines: Vec<_> = fields.map(|(name, value)| format!("{name}: {}", text(value.as_bytes()))).collect();
+    (format!("HTTP/2 {}\n{}", head.status, lines.join("\n")), body.to_bytes().to_vec())
 }
 
 #[test]
