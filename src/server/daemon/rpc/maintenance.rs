@@ -108,12 +108,17 @@ impl Maintenance {
         }
     }
 
-    /// The store gives room back by itself as it compacts; there is nothing left to do, and no member stops
-    /// serving for it.
+    /// Returns when the space of all compacted records is reclaimed. Other requests continue meanwhile.
     pub(super) async fn defragment(
         self: Arc<Self>,
         _: Call<pb::DefragmentRequest>,
     ) -> Result<pb::DefragmentResponse, Status> {
+        tracing::info!("starting defragment");
+        if let Err(error) = self.handle.defragment().await {
+            tracing::warn!(%error, "failed to defragment");
+            return Err(Status::unknown(format!("cannot defragment: {error}")));
+        }
+        tracing::info!("finished defragment");
         Ok(pb::DefragmentResponse { header: None })
     }
 

@@ -75,6 +75,7 @@ pub(super) fn of_store(error: mvcc::Error) -> Status {
     match error {
         mvcc::Error::Compacted => compacted(),
         mvcc::Error::FutureRevision => future_revision(),
+        mvcc::Error::Storage => etcdserver(Code::Unavailable, &error.to_string()),
     }
 }
 
@@ -88,6 +89,7 @@ fn future_revision() -> Status {
 
 pub(super) fn of_rejection(rejection: Rejection) -> Status {
     match rejection {
+        Rejection::Storage => of_store(mvcc::Error::Storage),
         Rejection::Compacted => compacted(),
         Rejection::FutureRevision => future_revision(),
         Rejection::KeyNotFound => etcdserver(Code::InvalidArgument, "key not found"),
@@ -151,6 +153,9 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
             etcdserver(Code::Unknown, "request timed out, leader transfer took too long")
         }
         raft::Error::Stopped => stopped(),
+        raft::Error::MemoryExceeded { .. } | raft::Error::DeleteTooLarge { .. } => {
+            Status::resource_exhausted(error.to_string())
+        }
         raft::Error::FeatureLevelTooLow { .. } => Status::failed_precondition(error.to_string()),
     }
 }
