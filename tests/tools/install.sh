@@ -10,6 +10,7 @@
 #   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
 #   install.sh conformance  etcd 3.7 and its test suites
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
+#   install.sh benchmark    etcd's benchmark tool
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.1   the programs of Kvorum 0.1, for the upgrade tests
 #
@@ -25,7 +26,7 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | all | helm | lint | mutants | faults | conformance | examples | go | kvorum-0.1) ;;
+    etcd | kube | all | helm | lint | mutants | faults | conformance | examples | benchmark | go | kvorum-0.1) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -48,7 +49,7 @@ main() {
       install_parts python java
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint | mutants | kvorum-0.1) install_parts "$wanted" ;;
+    lint | mutants | benchmark | kvorum-0.1) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
