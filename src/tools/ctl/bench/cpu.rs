@@ -36,11 +36,24 @@ impl Usage {
     }
 }
 
-/// Bytes of memory that a process holds now.
+/// Returns a process's resident memory, including mapped files.
 pub(super) fn resident_bytes(pid: u32) -> Option<u64> {
-    let statm = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
-    let pages: u64 = statm.split(' ').nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
+    Some(read_counter(pid, "status", "VmRSS:")? * 1024)
+}
+
+/// Returns the resident memory that is not backed by a file.
+pub(super) fn anonymous_bytes(pid: u32) -> Option<u64> {
+    Some(read_counter(pid, "status", "RssAnon:")? * 1024)
+}
+
+/// Returns the bytes that a process has caused to be written to storage.
+pub(super) fn written_bytes(pid: u32) -> Option<u64> {
+    read_counter(pid, "io", "write_bytes:")
+}
+
+fn read_counter(pid: u32, file: &str, label: &str) -> Option<u64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
 }
 
 fn time_of(pid: &str) -> Option<Duration> {

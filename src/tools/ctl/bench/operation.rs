@@ -33,6 +33,11 @@ pub(super) enum Operation {
         keys_only: bool,
         count_only: bool,
     },
+    /// Reads a random one of the keys that `Put` wrote, with linearizable consistency.
+    Get {
+        key_size: usize,
+        key_space: usize,
+    },
     /// Grants leases with IDs from 1.
     Grant,
     /// Renews a random one of the granted leases on the client's stream.
@@ -83,7 +88,7 @@ impl Worker {
             }
             Operation::Grant => ("Lease/LeaseGrant", Bytes::new()),
             Operation::KeepAlive { .. } => ("Lease/LeaseKeepAlive", Bytes::new()),
-            Operation::ListPage { .. } => ("KV/Range", Bytes::new()),
+            Operation::Get { .. } | Operation::ListPage { .. } => ("KV/Range", Bytes::new()),
             Operation::Update => ("KV/Txn", value(OBJECT_BYTES)),
             Operation::Notify { .. } => ("KV/Put", value(OBJECT_BYTES)),
         };
@@ -132,6 +137,10 @@ impl Worker {
                 })
             }
             Operation::Range { .. } => self.payload.clone(),
+            Operation::Get { key_size, key_space } => {
+                let key = key(self.random.random_range(0..key_space), key_size);
+                frame(&pb::RangeRequest { key, ..Default::default() })
+            }
             Operation::Grant => {
                 frame(&pb::LeaseGrantRequest { id: number as i64 + 1, ttl: LEASE_TTL_SECONDS })
             }

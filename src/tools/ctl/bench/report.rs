@@ -106,6 +106,7 @@ fn describe(load: &Load) -> String {
             if *serializable { "serializable" } else { "linearizable" },
             if range_end.is_empty() { "get" } else { "range" }
         ),
+        Operation::Get { key_space, .. } => format!("linearizable get among {key_space} keys"),
         Operation::Grant => "lease grant".to_owned(),
         Operation::KeepAlive { leases } => format!("keep-alive among {leases} leases"),
         Operation::ListPage { objects, page_size } => format!("page of {page_size} out of {objects} keys"),

@@ -1,69 +1,104 @@
 //! Compares three-member Kvorum and etcd clusters on this machine.
 //!
-//! Both clusters start with fresh data on the same disk. The load alternates between them in short turns, so that
-//! noise on the machine affects both, and the result is the median over the rounds.
+//! Rows with the same setup share a pair of clusters, and only one cluster is under load at a time. Repeated rows
+//! alternate between the two, so that noise on the machine affects both. A failed row does not end the run.
 
+mod chart;
 mod cluster;
+mod disruption;
+mod etcd_tool;
 mod page;
+mod results;
 mod rows;
+mod sampling;
 mod security;
 
-use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster::Cluster;
-use kvorum_client::Client;
-use kvorum_proto::etcdserverpb as pb;
-use page::{update_page, version_line, write_page};
-use rows::{READ_KEY, ROWS, Row, Setup, VALUE_BYTES};
+use results::{Results, Sample};
+use rows::{ROWS, Row, Scale, Setup, Work};
 
-use super::report::Report;
-use super::{cpu, leader, measure};
 use crate::fail::{Exit, Failure};
 use crate::{Session, block_on, print, say};
 
 /// The kernel reports CPU time in ticks of 10 ms, so a shorter turn would be too imprecise.
 const TURN_MIN: Duration = Duration::from_millis(250);
 
+/// What to measure, and for how long.
+struct Plan {
+    rows: Vec<&'static Row>,
+    rounds: usize,
+    /// The duration of one round of a timed row on one cluster.
+    turn: Duration,
+    scale: Scale,
+    benchmark_tool: String,
+}
+
 /// A server and its results.
 struct Contender<'a> {
     name: &'static str,
     binary: &'a str,
     version: String,
-    /// One report per round, by row ID.
-    reports: BTreeMap<&'static str, Vec<Report>>,
-    /// The largest member's memory at the end of each setup.
-    resident_bytes: Vec<u64>,
+    results: Results,
 }
 
 pub(crate) fn versus_etcd(session: &Session) -> Result<(), Failure> {
     let flags = &session.flags;
-    let rows = rows::select(flags.text("rows")).map_err(Failure::bad_args)?;
     let rounds = super::positive(session, "rounds")?;
-    let turn = turn_length(flags.int("seconds"), rounds).map_err(Failure::bad_args)?;
+    let benchmark_tool = flags.text("benchmark-tool").to_owned();
+    let plan = Plan {
+        rows: rows::select(flags.text("rows"), !benchmark_tool.is_empty()).map_err(Failure::bad_args)?,
+        rounds,
+        turn: turn_length(flags.int("seconds"), rounds).map_err(Failure::bad_args)?,
+        scale: Scale::parse(flags.text("scale")).map_err(Failure::bad_args)?,
+        benchmark_tool,
+    };
     let mut contenders = vec![Contender::new("kvorum", flags.text("kvorum"))?];
     if !flags.bool("kvorum-only") {
         contenders.push(Contender::new("etcd", flags.text("etcd"))?);
     }
-    block_on(async {
+    let outcome = block_on(async {
         // An interrupt drops the clusters, which cleans them up.
         tokio::select! {
-            result = compete(&mut contenders, &rows, rounds, turn) => result,
-            () = interrupted() => Err(Failure::new(Exit::Failed, "interrupted")),
+            () = compete(&mut contenders, &plan) => Ok(()),
+            () = interrupted() => Err(Failure::failed("interrupted")),
         }
-    })?;
-    let page = page::render(&contenders, &rows, rounds, turn);
-    match flags.text("out") {
-        "" => print(update_page("", &page)),
-        file => write_page(file, &page)
-            .map_err(|error| Failure::new(Exit::Failed, format!("writing {file}: {error}"))),
+    });
+    if contenders.iter().any(|contender| contender.results.has_samples()) {
+        publish(flags.text("out"), &contenders, &plan)?;
     }
+    outcome?;
+    let has_failed = |id: &&str| contenders.iter().any(|contender| contender.results.error(id).is_some());
+    let failed: Vec<_> = plan.rows.iter().map(|row| row.id).filter(has_failed).collect();
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!("failed rows: {}", failed.join(","))))
+    }
+}
+
+/// Writes the page to `file`. Prints it instead if there is no file or it cannot be written.
+fn publish(file: &str, contenders: &[Contender<'_>], plan: &Plan) -> Result<(), Failure> {
+    let tables = page::render(contenders, plan);
+    if file.is_empty() {
+        return print(page::update_page("", &tables));
+    }
+    let chart = match contenders {
+        [kvorum, etcd] => chart::render(&kvorum.results, &etcd.results, plan.scale),
+        _ => None,
+    };
+    page::write_page(file, &tables, chart).or_else(|error| {
+        print(page::update_page("", &tables))?;
+        Err(Failure::failed(format!("writing {file}: {error}")))
+    })
 }
 
 /// Divides `seconds` among the turns of a full run, so that a partial run gives comparable figures.
 fn turn_length(seconds: i64, rounds: usize) -> Result<Duration, String> {
-    let turns = u32::try_from(rounds.saturating_mul(2 * ROWS.len())).unwrap_or(u32::MAX);
+    let timed = ROWS.iter().filter(|row| row.is_timed()).count();
+    let turns = u32::try_from(rounds.saturating_mul(2 * timed)).unwrap_or(u32::MAX);
     let turn = Duration::from_secs(u64::try_from(seconds).unwrap_or_default()) / turns;
     if turn < TURN_MIN {
         let least = (TURN_MIN * turns).as_secs_f64().ceil();
@@ -72,77 +107,60 @@ fn turn_length(seconds: i64, rounds: usize) -> Result<Duration, String> {
     Ok(turn)
 }
 
-async fn compete(
-    contenders: &mut [Contender<'_>],
-    rows: &[&Row],
-    rounds: usize,
-    turn: Duration,
-) -> Result<(), Failure> {
-    for rows in rows.chunk_by(|a, b| a.setup == b.setup) {
-        let setup = rows[0].setup;
-        say(&format!("preparing the {} rows\n", setup.name()));
+async fn compete(contenders: &mut [Contender<'_>], plan: &Plan) {
+    let start = Instant::now();
+    for rows in plan.rows.chunk_by(|a, b| a.setup == b.setup) {
+        say(&format!("{} s: starting clusters for {}\n", start.elapsed().as_secs(), rows[0].setup.title()));
         let mut running = Vec::new();
         for contender in contenders.iter_mut() {
-            running.push((contender.start(setup).await?, contender));
-        }
-        for round in 1..=rounds {
-            say(&format!("round {round} of {rounds}\n"));
-            for row in rows {
-                for ((cluster, client), contender) in &mut running {
-                    contender.take_turn(cluster, client, row, turn).await?;
-                }
+            match contender.start(rows, plan).await {
+                Ok(cluster) => running.push((cluster, contender)),
+                Err(failure) => rows.iter().for_each(|row| contender.record(row, Err(failure.clone()))),
             }
-            // Neither server always goes first.
-            running.reverse();
         }
-        for ((cluster, _), contender) in running {
-            let largest = cluster.pids().into_iter().filter_map(cpu::resident_bytes).max();
-            contender.resident_bytes.push(largest.unwrap_or_default());
+        // Adjacent timed rows are interleaved, which spreads each row's rounds over a longer time.
+        for rows in rows.chunk_by(|a, b| a.is_timed() && b.is_timed()) {
+            for _ in 0..rows[0].rounds(plan.rounds) {
+                for row in rows {
+                    for (cluster, contender) in &mut running {
+                        contender.take_turn(cluster, row, plan).await;
+                    }
+                }
+                // Neither server always goes first.
+                running.reverse();
+            }
         }
     }
-    Ok(())
+    say(&format!("{} s: finished\n", start.elapsed().as_secs()));
 }
 
 impl<'a> Contender<'a> {
     fn new(name: &'static str, binary: &'a str) -> Result<Self, Failure> {
-        let version = version(binary)?;
-        Ok(Contender { name, binary, version, reports: BTreeMap::new(), resident_bytes: Vec::new() })
+        Ok(Contender { name, binary, version: version(binary)?, results: Results::default() })
     }
 
-    async fn start(&self, setup: Setup) -> Result<(Cluster, Client), Failure> {
-        let (cluster, client) = Cluster::start(self.name, self.binary, setup == Setup::Secure).await?;
-        let value = vec![b'v'; VALUE_BYTES].into();
-        client.put(&pb::PutRequest { key: READ_KEY.into(), value, ..Default::default() }).await?;
-        self.check(&measure(&setup.initial_load(), &client, &[]).await?)?;
-        Ok((cluster, client))
+    /// Starts a cluster for `rows` and loads its initial data.
+    async fn start(&mut self, rows: &[&Row], plan: &Plan) -> Result<Cluster, Failure> {
+        let setup = rows[0].setup;
+        let mut cluster = Cluster::start(self.name, self.binary, setup == Setup::Secure, plan.scale).await?;
+        let sample = sampling::take(&mut cluster, setup, &Work::Fill, plan).await?;
+        if let Work::Fill = rows[0].work {
+            self.record(rows[0], Ok(sample));
+        }
+        Ok(cluster)
     }
 
-    async fn take_turn(
-        &mut self,
-        cluster: &Cluster,
-        client: &Client,
-        row: &Row,
-        turn: Duration,
-    ) -> Result<(), Failure> {
-        let target = if row.connections == 1 { leader(client).await? } else { client.clone() };
-        let report = measure(&row.load(turn), &target, &cluster.pids()).await?;
-        say(&format!(
-            "  {}, {}: {:.0}/s, p50 {:.2} ms, p99 {:.2} ms, server CPU {:.1} us\n",
-            row.title,
-            self.name,
-            report.per_second,
-            report.p50_ms,
-            report.p99_ms,
-            report.server_cpu_us.unwrap_or_default()
-        ));
-        self.check(&report)?;
-        self.reports.entry(row.id).or_default().push(report);
-        Ok(())
+    async fn take_turn(&mut self, cluster: &mut Cluster, row: &Row, plan: &Plan) {
+        if self.results.error(row.id).is_none() {
+            self.record(row, sampling::take(cluster, row.setup, &row.work, plan).await);
+        }
     }
 
-    fn check(&self, report: &Report) -> Result<(), Failure> {
-        let Report { work, errors, first_error: Some(error), .. } = report else { return Ok(()) };
-        Err(Failure::new(Exit::Failed, format!("{work}: {errors} requests failed at {}: {error}", self.name)))
+    fn record(&mut self, row: &Row, outcome: Result<Sample, Failure>) {
+        let outcome = outcome.map_err(|failure| failure.message().to_owned());
+        let text = outcome.as_ref().map_or_else(|error| format!("FAILED: {error}"), results::describe);
+        say(&format!("  {:<17} {:<6} {text}\n", row.id, self.name));
+        self.results.record(row.id, outcome);
     }
 }
 
@@ -150,7 +168,7 @@ fn version(binary: &str) -> Result<String, Failure> {
     let output = Command::new(binary).arg("--version").stdin(Stdio::null()).output();
     let output =
         output.map_err(|error| Failure::new(Exit::Failed, format!("starting {binary:?}: {error}")))?;
-    Ok(version_line(&String::from_utf8_lossy(&output.stdout)).to_owned())
+    Ok(page::version_line(&String::from_utf8_lossy(&output.stdout)).to_owned())
 }
 
 async fn interrupted() {

@@ -87,19 +87,21 @@ fn bench() -> Command {
         versus.flags([
             path("etcd", "etcd", "The etcd binary"),
             path("kvorum", "kvorum", "The kvorum binary"),
+            path("benchmark-tool", "", "The binary of etcd's benchmark tool (default: skip its row)"),
             path(
                 "out",
                 "",
-                "Markdown file to write; only its 'generated: server' section if it has one \
-                 (default: standard output)",
+                "Markdown file to write; only its 'generated: server' section if it has one. \
+                 The chart for NAME.md is NAME.svg (default: standard output)",
             ),
-            int("rounds", 6, "Number of measurement rounds"),
-            int("seconds", 300, "Measuring time of a full run, without setup; a partial run takes its share"),
+            int("rounds", 6, "Number of rounds for timed rows"),
+            int("seconds", 300, "Measuring time of all timed rows; a partial run takes its share"),
+            text("scale", "1", "Factor for the numbers of keys, leases and counted requests, at most 100"),
             text(
                 "rows",
                 "",
                 "Comma-separated rows to run: put, get, serializable, secure, keepalive, list, update, watch, \
-                 or one such as put-100 (default: all)",
+                 baseline, tool, failover, keys, values, or one such as put-100 (default: all)",
             ),
             switch("kvorum-only", "Measure Kvorum without etcd"),
         ]),
