@@ -1,0 +1,3 @@
+#![no_main]
+
+kvorum_fuzz::target!(flags, config_file);
