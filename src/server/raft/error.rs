@@ -43,6 +43,16 @@ pub enum Error {
          and remove --kvorum-max-feature-level or spec.featureLevel"
     )]
     FeatureLevelTooLow { what: &'static str, needed: FeatureLevel, current: FeatureLevel },
+    #[error(
+        "memory limit reached: keys, history and leases take {used} bytes, and the limit allows {allowed}; raise the \
+         memory limit, or delete keys, compact and defragment; then disarm the NOSPACE alarm"
+    )]
+    MemoryExceeded { used: u64, allowed: u64 },
+    #[error(
+        "deleting {keys} keys at once would exceed the memory limit; delete at most {allowed} keys per request, and \
+         compact between requests"
+    )]
+    DeleteTooLarge { keys: u64, allowed: u64 },
 }
 
 /// Why this member cannot go on; it must stop, and its process with it.

@@ -19,7 +19,7 @@ use super::peers::PeerState;
 use super::proposals::Proposed;
 use super::shared::Shared;
 use super::status::Status;
-use super::{feature_level, found, maintenance, position, transfer, transport};
+use super::{capacity, feature_level, flow_control, found, maintenance, position, transfer, transport};
 
 /// etcd's gate: no new proposals while so many committed entries are not applied yet.
 const BACKLOG_MAX: u64 = 5000;
@@ -43,7 +43,7 @@ impl Handle {
     /// Proposes a command and waits until this member has applied it.
     ///
     /// # Errors
-    /// [`Error::FeatureLevelTooLow`], [`Error::TooLarge`],
+    /// [`Error::FeatureLevelTooLow`], [`Error::TooLarge`], [`Error::MemoryExceeded`], [`Error::DeleteTooLarge`],
     /// [`Error::TooManyRequests`] before it is sent; [`Error::Rejected`] when it
     /// was applied and refused; after the others but [`Error::Stopped`] it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
@@ -53,11 +53,15 @@ impl Handle {
             Box::pin(feature_level::wait_until_settled(shared)).await;
             feature_level::require(shared, command.name(), command.feature_level())?;
         }
+        let permit = flow_control::admit(&self.shared, &command).await?;
+        if command.may_put() {
+            capacity::admit_put(&self.shared).await?;
+        }
         shared.retention.admit(&command)?;
         if shared.committed() > shared.applied.index() + BACKLOG_MAX {
             return Err(Error::TooManyRequests);
         }
-        shared.propose(command, shared.max_request_bytes).await
+        shared.propose_with_permit(command, shared.max_request_bytes, permit).await
     }
 
     /// Renews a lease at the leader. Returns its TTL in seconds, or `None` if it does not exist.
@@ -130,6 +134,12 @@ impl Handle {
 
     pub fn status(&self) -> Status {
         self.shared.status().now(&self.shared)
+    }
+
+    /// Returns the current term, at less cost than [`Handle::status`].
+    #[doc(hidden)]
+    pub fn term(&self) -> kvorum_core::types::Term {
+        self.shared.status().term
     }
 
     /// Where this member's disk stands; who the member is, is left empty.

@@ -37,6 +37,7 @@
 
 mod admit;
 mod applied;
+mod capacity;
 mod change;
 mod checkpoint;
 mod codec;
@@ -46,6 +47,7 @@ mod election;
 mod error;
 mod failover;
 mod feature_level;
+mod flow_control;
 mod flushed;
 mod format;
 mod found;
@@ -77,6 +79,7 @@ mod transfer;
 mod transport;
 mod types;
 
+pub use self::capacity::Resources;
 pub use self::change::Condition;
 pub use self::error::{Error, Fault, StartError};
 #[doc(hidden)]

@@ -129,8 +129,17 @@ impl LogStore {
         self.flushed.clone()
     }
 
-    fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.wal.read(start..end, READ_BYTES)?.into_iter().map(entry).collect()
+    /// Reads about [`READ_BYTES`] of entries. The disk is read on another thread, so that heartbeats continue.
+    async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        // The entries are located now, so that a later truncation cannot substitute another leader's.
+        let located = self.wal.locate(start..end, READ_BYTES);
+        let loaded =
+            if located.is_cached() { located.load() } else { spawn_blocking(|| located.load()).await? };
+        match loaded {
+            // A concurrent purge has recycled the segment.
+            Err(_) if self.wal.bounds().0.is_none_or(|first| first > start) => Ok(Vec::new()),
+            loaded => loaded?.into_iter().map(entry).collect(),
+        }
     }
 }
 
@@ -166,7 +175,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (mut start, end) = ends(&range);
         let mut entries = Vec::new();
         while start < end {
-            let piece = self.read(start, end)?;
+            let piece = self.read(start, end).await?;
             let Some(last) = piece.last() else { break };
             start = last.log_id.index + 1;
             entries.extend(piece);
@@ -184,7 +193,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let unfold =
             stream::unfold((self.clone(), start, first), move |(log, mut next, mut piece)| async move {
                 if piece.len() == 0 && next < end {
-                    piece = match log.read(next, end) {
+                    piece = match log.read(next, end).await {
                         Ok(piece) => piece.into_iter(),
                         // The end of the range is put behind us, so that the error is the last item.
                         Err(error) => return Some((Err(error), (log, end, Vec::new().into_iter()))),
@@ -203,7 +212,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
 
     /// What replication reads: one frame's worth.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end)
+        self.read(start, end).await
     }
 }
 

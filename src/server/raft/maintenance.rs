@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_state::engine::{Engine, Reclaim, is_disk_full};
 use tokio::sync::{Mutex, Notify};
@@ -21,15 +21,20 @@ pub(super) struct Maintenance {
     reclaiming: Mutex<()>,
 }
 
+impl Maintenance {
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.is_disk_full.load(Ordering::Relaxed)
+    }
+}
+
 /// Flushes values until the member stops, and stops it after a failed read or write.
 pub(super) async fn run_flushes(shared: Arc<Shared>) {
     let error = loop {
         let is_due = timeout(POLL_INTERVAL, shared.maintenance.flush_due.notified()).await.is_ok();
         if shared.engine.segments().fault().is_some() {
-            break record_fault(&shared).await;
+            break fault(&shared);
         }
-        let is_pending =
-            !shared.engine.uses_segments() || shared.maintenance.is_disk_full.load(Ordering::Relaxed);
+        let is_pending = !shared.engine.uses_segments() || shared.maintenance.is_disk_full();
         if (is_due || is_pending)
             && let Err(error) = flush(&shared, u64::MAX).await
         {
@@ -55,11 +60,8 @@ pub(super) async fn flush(shared: &Shared, bytes_max: u64) -> io::Result<()> {
     }
 }
 
-/// Makes the next start verify all values, and returns the engine's fault.
-pub(super) async fn record_fault(shared: &Shared) -> io::Error {
-    if let Err(error) = shared.with_engine(|engine| engine.segments().set_suspect(true)).await {
-        tracing::warn!(%error, "cannot mark the data directory for verification");
-    }
+/// Returns the engine's fault.
+pub(super) fn fault(shared: &Shared) -> io::Error {
     io::Error::other(shared.engine.segments().fault().unwrap_or("cannot read a stored value"))
 }
 
@@ -68,11 +70,13 @@ pub(super) async fn run_reclaims(shared: Arc<Shared>) {
     let (mut done, mut has_warned) = (None, false);
     loop {
         sleep(POLL_INTERVAL).await;
-        let marker = shared.engine.reclaim_marker();
+        let is_low = shared.capacity.is_space_low();
+        let marker = shared.engine.reclaim_marker().map(|marker| (marker, is_low));
         if marker.is_none() || (marker == done && !shared.engine.segments().has_unused()) {
             continue;
         }
-        match reclaim(&shared, Reclaim::Sparse).await {
+        let _one_at_a_time = shared.maintenance.reclaiming.lock().await;
+        match reclaim(&shared, if is_low { Reclaim::Eager } else { Reclaim::Sparse }).await {
             Ok(()) => (done, has_warned) = (marker, false),
             Err(error) => {
                 if !std::mem::replace(&mut has_warned, true) {
@@ -85,11 +89,55 @@ pub(super) async fn run_reclaims(shared: Arc<Shared>) {
 
 /// Reclaims the space of all compacted records.
 pub(super) async fn defragment(shared: &Shared) -> io::Result<()> {
-    reclaim(shared, shared.with_engine(Engine::start_defragment).await?).await
+    let _one_at_a_time = shared.maintenance.reclaiming.lock().await;
+    let (store, metrics, started) = (shared.state.store(), &shared.metrics.disk, Instant::now());
+    let sizes = || (store.size_in_bytes().cast_signed(), store.size_in_use_in_bytes().cast_signed());
+    let (old_size, old_in_use) = sizes();
+    tracing::info!(
+        current_db_size_bytes = old_size,
+        current_db_size_in_use_bytes = old_in_use,
+        "defragmenting"
+    );
+    metrics.defragment_in_flight.set(1);
+    let mut result = reclaim_all(shared).await;
+    if result.as_ref().is_err_and(is_disk_full) && release_ballasts(shared).await {
+        result = reclaim_all(shared).await;
+    }
+    metrics.defragment_in_flight.set(0);
+    result?;
+    metrics.defragment.observe(started.elapsed());
+    let (size, in_use) = sizes();
+    tracing::info!(
+        current_db_size_bytes_diff = size - old_size,
+        current_db_size_bytes = size,
+        current_db_size_in_use_bytes_diff = in_use - old_in_use,
+        current_db_size_in_use_bytes = in_use,
+        took = ?started.elapsed(),
+        "finished defragmenting directory"
+    );
+    Ok(())
 }
 
+/// Returns whether any space was freed.
+async fn release_ballasts(shared: &Shared) -> bool {
+    let ballasts = shared.capacity.resources.ballasts.clone();
+    let released =
+        tokio::task::spawn_blocking(move || ballasts.iter().filter(|ballast| ballast.release()).count());
+    released.await.is_ok_and(|count| count > 0)
+}
+
+async fn reclaim_all(shared: &Shared) -> io::Result<()> {
+    let scope = shared.with_engine(Engine::start_defragment).await?;
+    if !shared.engine.uses_segments() {
+        // A migration that lacked space may fit now.
+        flush(shared, u64::MAX).await?;
+    }
+    reclaim(shared, scope).await?;
+    flush(shared, u64::MAX).await
+}
+
+/// The caller holds the `reclaiming` lock.
 async fn reclaim(shared: &Shared, scope: Reclaim) -> io::Result<()> {
-    let _one_at_a_time = shared.maintenance.reclaiming.lock().await;
     while shared.with_engine(move |engine| engine.reclaim(scope)).await? {
         // openraft builds no snapshot unless the log has grown.
         let raft = shared.raft().map_err(io::Error::other)?;

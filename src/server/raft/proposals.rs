@@ -25,7 +25,7 @@ use std::time::Duration;
 use kvorum_core::types::{LogIndex, Term};
 use kvorum_state::apply::{Outcome, PROPOSAL_WINDOW};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::courier::Courier;
@@ -81,6 +81,7 @@ struct Waiting {
     sent: Option<u64>,
     /// When the link it was sent on broke.
     link_lost: Option<Instant>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Proposals {
@@ -108,7 +109,12 @@ impl Proposals {
     }
 
     /// Takes a proposal in, or answers at once that there are too many.
-    pub(super) fn add(&self, sequence: u64, proposal: Proposal) -> oneshot::Receiver<Answer> {
+    pub(super) fn add(
+        &self,
+        sequence: u64,
+        proposal: Proposal,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> oneshot::Receiver<Answer> {
         let (answer, answered) = oneshot::channel();
         let mut table = self.table.lock();
         let refusal = match table.waiting.len() as u64 {
@@ -121,7 +127,8 @@ impl Proposals {
             let _ = answer.send(Err(refusal));
             return answered;
         }
-        let waiting = Waiting { proposal, answer, since: Instant::now(), sent: None, link_lost: None };
+        let waiting =
+            Waiting { proposal, answer, since: Instant::now(), sent: None, link_lost: None, _permit: permit };
         table.waiting.insert(sequence, waiting);
         table.queue.push(sequence);
         // One wake-up a batch: whoever finds the queue empty rings.
@@ -274,12 +281,12 @@ mod tests {
     fn proposals_with_one() -> (Proposals, u64, oneshot::Receiver<Answer>) {
         let proposals = Proposals::new(Courier::default());
         let sequence = proposals.next_sequence();
-        let answered = proposals.add(sequence, codec::proposal(b"write"));
+        let answered = proposals.add(sequence, codec::proposal(b"write"), None);
         (proposals, sequence, answered)
     }
 
     fn add(proposals: &Proposals) -> oneshot::Receiver<Answer> {
-        proposals.add(proposals.next_sequence(), codec::proposal(b"write"))
+        proposals.add(proposals.next_sequence(), codec::proposal(b"write"), None)
     }
 
     fn taken(proposals: &Proposals, term: u64) -> usize {

@@ -17,14 +17,16 @@ use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime;
-use tokio::sync::{Mutex, Notify, SetOnce, watch};
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, SetOnce, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::applied::Applied;
+use super::capacity::Capacity;
 use super::election::ElectionTimer;
 use super::error::{Error, Fault};
 use super::failover::Campaigns;
+use super::flow_control::Window;
 use super::flushed::Flushed;
 use super::leadership::{Led, Promise};
 use super::level_store::LevelStore;
@@ -63,6 +65,8 @@ pub(super) struct Shared {
     pub checkpoints: Checkpoints,
     pub engine: Arc<Engine>,
     pub maintenance: Maintenance,
+    pub capacity: Capacity,
+    pub window: Window,
     pub names: Names,
     pub tls: kvorum_tls::Connector,
     pub metrics: Metrics,
@@ -109,12 +113,22 @@ impl Shared {
 
     /// Proposes a command of at most `bytes_max` and waits until this member has applied it.
     pub(super) async fn propose(&self, command: Command, bytes_max: usize) -> Result<Proposed, Error> {
+        self.propose_with_permit(command, bytes_max, None).await
+    }
+
+    /// Like [`Self::propose`]. The permit is held until the proposal completes, even if the caller gives up.
+    pub(super) async fn propose_with_permit(
+        &self,
+        command: Command,
+        bytes_max: usize,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<Proposed, Error> {
         let sequence = self.proposals.next_sequence();
         let envelope = Envelope { id: ProposalId { origin: self.me, sequence }, command }.encode();
         if envelope.len() > bytes_max {
             return Err(Error::TooLarge);
         }
-        let response = self.proposals.add(sequence, codec::proposal(&envelope));
+        let response = self.proposals.add(sequence, codec::proposal(&envelope), permit);
         drop(envelope);
         response.await.unwrap_or(Err(Error::Stopped))
     }

@@ -19,8 +19,10 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::applied::Applied;
+use super::capacity::{self, Capacity, Resources};
 use super::courier::Courier;
 use super::error::StartError;
+use super::flow_control::Window;
 use super::handle::Handle;
 use super::level_store::{FeatureLevels, LevelStore};
 use super::log_store::LogStore;
@@ -58,6 +60,8 @@ pub struct Start {
     /// Only whoever manages the membership may change it (`--kvorum-managed-membership`).
     pub managed_membership: bool,
     pub feature_levels: FeatureLevels,
+    /// If set, the member raises NOSPACE before it exhausts them.
+    pub resources: Option<Resources>,
     pub on_applied: OnApplied,
     /// The URLs that this member advertises now. Peers try them beside those in the member list.
     pub peer_urls: Vec<String>,
@@ -128,8 +132,10 @@ pub(super) fn open_storage(
 }
 
 async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Shared>, StartError> {
-    let pre_vote = start.pre_vote;
+    let (pre_vote, has_resources) = (start.pre_vote, start.resources.is_some());
     let (shared, log, state_machine) = open_storage(start, &callers.courier)?;
+    // Replaying the WAL writes the values after the checkpoint again, so their old segments must go first.
+    shared.engine.segments().remove_unused().map_err(StartError::Checkpoint)?;
     let network = Network(Arc::clone(&shared));
     let raft = Raft::new(shared.me, Arc::new(config), network, log, state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
@@ -151,6 +157,9 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     shared.spawn(maintenance::run_reclaims(Arc::clone(&shared)));
     shared.spawn(retention::limit_wal(Arc::clone(&shared)));
     shared.spawn(retention::make_checkpoints(Arc::clone(&shared)));
+    if has_resources {
+        shared.spawn(capacity::monitor(Arc::clone(&shared)));
+    }
     Ok(shared)
 }
 
@@ -161,6 +170,7 @@ fn share(
     levels: LevelStore,
     engine: Engine,
 ) -> Arc<Shared> {
+    let resources = start.resources.clone().unwrap_or_default();
     Arc::new(Shared {
         me: start.me,
         cluster: start.cluster,
@@ -177,6 +187,8 @@ fn share(
         checkpoints: start.checkpoints.clone(),
         engine: Arc::new(engine),
         maintenance: Default::default(),
+        window: Window::new(resources.memory_bytes, start.wal.budget_bytes()),
+        capacity: Capacity::new(resources),
         names: start.names.clone(),
         tls: start.tls.clone(),
         metrics: start.metrics.clone(),

@@ -205,7 +205,7 @@ impl StateMachine {
         if matches!(outcome, Err(Rejection::Storage)) {
             // The entry is half applied, so no checkpoint may follow.
             self.worker = None;
-            return Err(maintenance::record_fault(&self.shared).await);
+            return Err(maintenance::fault(&self.shared));
         }
         if id.origin == self.shared.me {
             let answer = match outcome {
@@ -235,6 +235,7 @@ impl StateMachine {
 
     fn count_bytes(&mut self, bytes: u64) {
         self.since_checkpoint.bytes += bytes;
+        self.shared.capacity.count_applied(bytes);
         self.unchecked_bytes += bytes;
         self.unflushed_bytes += bytes;
         if self.unchecked_bytes >= self.shared.wal.budget_bytes() / SIZE_CHECKS_PER_BUDGET {

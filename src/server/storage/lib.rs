@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DATA-DIR/lock                      held while a server runs on the folder
+//! DATA-DIR/ballast                   reserved space, deleted if the volume is full
 //! DATA-DIR/proxy                     keeps etcd from starting on the directory
 //! DATA-DIR/member/identity.json      who this member is (written by `bootstrap`)
 //! DATA-DIR/member/wal/               segments of the log (or --wal-dir)
@@ -15,6 +16,7 @@
 //! that names it. An fsync error is never retried, for the kernel may have dropped the pages
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020); it poisons the log and stops the member.
 
+mod ballast;
 pub mod checkpoint;
 #[doc(hidden)]
 pub mod checkpoint_stream;
@@ -32,6 +34,8 @@ mod staging;
 mod version;
 pub mod wal;
 
+#[doc(hidden)]
+pub use ballast::Ballast;
 pub use checkpoint::Checkpoints;
 pub use copy::Original;
 pub use data_dir::{DataDir, OpenError};

@@ -15,14 +15,15 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 
+use super::Ballast;
 use super::checkpoint::{LEFT_FOR_THE_LOG_MAX, UNSYNCED_MAX};
-use super::fs::{File, Fs, Space};
+use super::fs::{Disk, File, Fs, Space};
 
 const SUFFIX: &str = ".segment";
 const HEADER_BYTES: u64 = 12;
@@ -44,17 +45,44 @@ struct Directory {
     path: PathBuf,
     /// The first failed read or sync.
     fault: OnceLock<String>,
+    marks_faults: AtomicBool,
 }
 
 impl Directory {
+    fn new(fs: Arc<dyn Fs>, path: PathBuf) -> Arc<Self> {
+        Arc::new(Self { fs, path, fault: OnceLock::new(), marks_faults: AtomicBool::new(false) })
+    }
+
     fn segment_path(&self, id: u64) -> PathBuf {
         self.path.join(format!("{id:016x}{SUFFIX}"))
     }
 
     fn fail(&self, id: u64, kind: ErrorKind, what: impl std::fmt::Display) -> io::Error {
         let message = format!("segment {}: {what}", self.segment_path(id).display());
-        self.fault.get_or_init(|| message.clone());
+        self.record_fault(&message);
         io::Error::new(kind, message)
+    }
+
+    /// Writes the mark before any thread sees the fault, because that thread may end the process.
+    fn record_fault(&self, message: &str) {
+        self.fault.get_or_init(|| {
+            if self.marks_faults.load(Ordering::Acquire)
+                && let Err(error) = self.set_suspect(true)
+            {
+                tracing::warn!(%error, "cannot mark the data directory for verification");
+            }
+            message.to_owned()
+        });
+    }
+
+    fn set_suspect(&self, is_suspect: bool) -> io::Result<()> {
+        let mark = self.path.join(SUSPECT);
+        if is_suspect {
+            self.fs.create(&mark).map(drop)?
+        } else {
+            self.fs.remove(&mark)?
+        }
+        self.fs.sync_folder(&self.path)
     }
 }
 
@@ -154,7 +182,7 @@ impl Segments {
     /// 1/64 of the volume but between 1 and 64 MiB.
     pub(crate) fn open(fs: Arc<dyn Fs>, path: &Path, segment_bytes: Option<u64>) -> io::Result<Self> {
         let segment_bytes = segment_bytes.unwrap_or((fs.space(path)?.total / 64).clamp(1 << 20, 64 << 20));
-        let directory = Arc::new(Directory { fs, path: path.to_owned(), fault: OnceLock::new() });
+        let directory = Directory::new(fs, path.to_owned());
         let (mut files, mut bytes) = (BTreeMap::new(), 0);
         for id in directory.fs.list(path)?.iter().filter_map(|name| parse_name(name)) {
             let file = directory.fs.open(&directory.segment_path(id))?;
@@ -169,6 +197,17 @@ impl Segments {
         Ok(Self { directory, segment_bytes, files: files.into(), writer: writer.into(), bytes: bytes.into() })
     }
 
+    /// Creates one unlinked segment in the temporary directory, so even a killed process leaves no data there.
+    pub fn temporary() -> io::Result<Self> {
+        let directory = Directory::new(Arc::new(Disk { unsafe_no_fsync: true }), std::env::temp_dir());
+        let id = rand::random();
+        let file = directory.fs.create(&directory.segment_path(id))?;
+        directory.fs.remove(&directory.segment_path(id))?;
+        let segment = Segment { id, file, size: 0.into(), directory: Arc::clone(&directory) };
+        let writer = Writer { active: Some(Arc::new(segment)), ..Writer::default() }.into();
+        Ok(Self { directory, segment_bytes: u64::MAX, files: Mutex::default(), writer, bytes: 0.into() })
+    }
+
     /// Returns the total size of the files.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
@@ -177,6 +216,20 @@ impl Segments {
     /// Returns the first failed read or sync. The member must stop after one.
     pub fn fault(&self) -> Option<&str> {
         self.directory.fault.get().map(String::as_str)
+    }
+
+    /// Records a fault. No segment is synced or deleted afterwards.
+    pub fn record_fault(&self, message: &str) {
+        self.directory.record_fault(message);
+    }
+
+    /// Makes a later fault mark the directory as [suspect](Self::is_suspect).
+    pub fn mark_faults(&self) {
+        self.directory.marks_faults.store(true, Ordering::Release);
+    }
+
+    fn check_fault(&self) -> io::Result<()> {
+        self.fault().map_or(Ok(()), |fault| Err(io::Error::other(fault)))
     }
 
     /// Reads and verifies the heads of a block.
@@ -200,6 +253,7 @@ impl Segments {
 
     /// Appends a block. It is durable after [`Self::sync`]. The call may be repeated after `StorageFull`.
     pub fn append(&self, heads: &[u8], values: &[u8]) -> io::Result<Extent> {
+        self.check_append((heads.len() + values.len()) as u64)?;
         let mut writer = self.writer.lock();
         let segment = match &writer.active {
             Some(active) if active.size.load(Ordering::Acquire) < self.segment_bytes => Arc::clone(active),
@@ -240,9 +294,7 @@ impl Segments {
 
     /// A failed sync is never retried, because the kernel may have dropped the pages.
     fn sync_active(&self, writer: &mut Writer) -> io::Result<()> {
-        if let Some(fault) = self.fault() {
-            return Err(io::Error::other(fault));
-        }
+        self.check_fault()?;
         if let Some(active) = writer.active.as_ref().filter(|_| writer.unsynced > 0) {
             active
                 .file
@@ -276,6 +328,7 @@ impl Segments {
     pub fn remove_unused(&self) -> io::Result<()> {
         let unused: Vec<_> =
             self.files.lock().extract_if(.., |_, segment| Arc::strong_count(segment) == 1).collect();
+        self.check_fault()?;
         for (id, segment) in unused {
             self.directory.fs.remove(&self.directory.segment_path(id))?;
             self.bytes.fetch_sub(segment.size.load(Ordering::Acquire), Ordering::Relaxed);
@@ -290,9 +343,29 @@ impl Segments {
 
     /// Fails with `StorageFull` unless `bytes` fit and leave space for the WAL.
     pub fn check_space(&self, bytes: u64) -> io::Result<()> {
-        let Space { total, free } = self.space()?;
-        let needed = bytes + LEFT_FOR_THE_LOG_MAX.min(total / 10);
-        if free >= needed {
+        let space = self.space()?;
+        self.require(space, bytes + Self::wal_margin(space))
+    }
+
+    /// Returns the space that a migration or a full checkpoint leaves for the WAL.
+    pub fn wal_margin(space: Space) -> u64 {
+        LEFT_FOR_THE_LOG_MAX.min(space.total / 10)
+    }
+
+    /// Fails with `StorageFull` if `bytes` would take the last free space, without which the WAL would fail.
+    pub fn check_append(&self, bytes: u64) -> io::Result<()> {
+        let space = self.space()?;
+        self.require(space, bytes + Ballast::size_bytes(space) / 4)
+    }
+
+    /// Returns the size at which a segment is sealed.
+    pub fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
+    }
+
+    fn require(&self, Space { total, free }: Space, needed: u64) -> io::Result<()> {
+        // Some file systems report no size.
+        if free >= needed || total == 0 {
             return Ok(());
         }
         let path = self.directory.path.display();
@@ -308,13 +381,7 @@ impl Segments {
     }
 
     pub fn set_suspect(&self, is_suspect: bool) -> io::Result<()> {
-        let Directory { fs, path, .. } = &*self.directory;
-        if is_suspect {
-            fs.create(&path.join(SUSPECT)).map(drop)?
-        } else {
-            fs.remove(&path.join(SUSPECT))?
-        }
-        fs.sync_folder(path)
+        self.directory.set_suspect(is_suspect)
     }
 }
 

@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 use tower::Service;
 
 use super::meter::{Meter, MeteredBody, MeteredCall};
+use super::uploads::Uploads;
 use super::{encoding, protocol, status};
 
 type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
@@ -27,6 +28,8 @@ pub(super) struct Routes {
     pub(super) metrics: Metrics,
     /// The size limit for a client's message.
     pub(super) message_bytes_max: usize,
+    /// `None` without a memory limit.
+    pub(super) uploads: Option<Arc<Uploads>>,
 }
 
 impl Routes {
@@ -37,7 +40,8 @@ impl Routes {
     {
         let meter = Arc::new(Meter::new(&self.metrics, kind, service, method));
         let server = Box::new(move |request| server.clone().call(request));
-        self.route(&format!("/{service}/{method}"), Arc::new(Method { kind, meter, server }));
+        let uploads = self.uploads.clone().filter(|_| matches!(method, "Put" | "Txn"));
+        self.route(&format!("/{service}/{method}"), Arc::new(Method { kind, meter, uploads, server }));
     }
 
     fn route(&mut self, path: &str, method: Arc<Method>) {
@@ -49,11 +53,12 @@ impl Routes {
 struct Method {
     kind: RpcKind,
     meter: Arc<Meter>,
+    uploads: Option<Arc<Uploads>>,
     server: Box<dyn Fn(Request<MeteredBody>) -> ServerFuture + Send + Sync>,
 }
 
 impl Method {
-    async fn serve(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    async fn serve(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
         if !protocol::is_grpc(&request) {
             return Ok(protocol::reject(&request));
         }
@@ -62,14 +67,23 @@ impl Method {
             Ok(timeout) => timeout.and_then(|timeout| call.started.checked_add(timeout)).map(Instant::from),
             Err(status) => return Ok(self.respond(call, None, status.into_http())),
         };
-        let response = (self.server)(request.map(|body| call.count_received(body)));
+        let response = async {
+            let admitted = match &self.uploads {
+                Some(uploads) => uploads.admit(request.body_mut()).await,
+                None => Ok(None),
+            };
+            match admitted {
+                Ok(_permit) => (self.server)(request.map(|body| call.count_received(body))).await,
+                Err(status) => Ok(status.into_http()),
+            }
+        };
         let Ok(response) = match deadline {
             Some(deadline) => timeout_at(deadline, response)
                 .await
                 .unwrap_or_else(|_| Ok(status::deadline_exceeded().into_http())),
             None => response.await,
         };
-        let response = encoding::prepare_body(response).await;
+        let response = encoding::prepare_body(response);
         Ok(self.respond(call, deadline, response))
     }
 

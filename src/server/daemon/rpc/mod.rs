@@ -28,14 +28,18 @@ mod overlaps;
 mod parse;
 mod protocol;
 mod quota;
+mod range_stream;
+mod reads;
 mod snapshot;
 mod status;
+mod uploads;
 mod watch;
 
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use axum::Router;
@@ -64,7 +68,11 @@ use self::lease::Lease;
 use self::maintenance::Maintenance;
 use self::middleware::Routes;
 use self::quota::Quota;
+pub(crate) use self::reads::FRAME_BYTES;
+use self::reads::Reads;
 use self::snapshot::Snapshots;
+use self::uploads::Uploads;
+pub(crate) use self::uploads::stream_window_bytes;
 use self::watch::Watch;
 
 /// gRPC's own part of a message that may come in, above the request itself.
@@ -120,6 +128,8 @@ pub struct Limits {
     pub quota_bytes: i64,
     /// `--max-concurrent-streams`, which also limits the gateway's calls. Zero means no limit.
     pub streams_max: u32,
+    /// The member's memory limit, of which responses and watch queues get fixed shares.
+    pub memory_bytes: Option<u64>,
 }
 
 impl Limits {
@@ -139,7 +149,9 @@ impl Services {
     #[doc(hidden)]
     pub fn routers(self) -> Routers {
         let message_bytes_max = self.limits.message_bytes_max();
-        let mut routes = Routes { router: Router::new(), metrics: self.metrics.clone(), message_bytes_max };
+        let uploads = self.limits.memory_bytes.map(|bytes| Arc::new(Uploads::new(bytes, message_bytes_max)));
+        let mut routes =
+            Routes { router: Router::new(), metrics: self.metrics.clone(), message_bytes_max, uploads };
         let dispatcher = self.start_dispatcher();
         self.register_data_services(&mut routes, &dispatcher);
         self.register_admin_services(&mut routes, &dispatcher);
@@ -171,16 +183,19 @@ impl Services {
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
         };
+        let reads = Reads::new(self.state.store().clone(), limits);
         let kv = Kv::new(
             self.headers(),
             quota.clone(),
             self.consensus(),
+            reads.clone(),
             limits.txn_ops_max,
             limits.request_bytes_max,
         );
         let watch = Watch {
             headers: self.headers(),
-            hub: self.hub.clone(),
+            hub: self.configured_hub(),
+            reads,
             clock: self.clock.clone(),
             progress_interval: limits.progress_interval,
             message_bytes_max: limits.message_bytes_max(),
@@ -201,6 +216,14 @@ impl Services {
         let dispatcher = &Dispatcher { map_denial: concurrency::to_outer_error, ..dispatcher.clone() };
         Arc::new(Lock(backend.clone())).register(routes, dispatcher);
         Arc::new(Election(backend)).register(routes, dispatcher);
+    }
+
+    fn configured_hub(&self) -> Hub {
+        let runtime = tokio::runtime::Handle::current();
+        self.hub
+            .wake_with(move |wakers| drop(runtime.spawn(async { wakers.into_iter().for_each(Waker::wake) })));
+        self.hub.limit_queues(self.limits.watch_queue_bytes().unwrap_or(usize::MAX));
+        self.hub.clone()
     }
 
     fn register_admin_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) {
@@ -233,6 +256,7 @@ impl Services {
         let options = gateway::Options {
             message_bytes_max: self.limits.message_bytes_max(),
             calls_max: self.limits.streams_max,
+            memory_bytes: self.limits.gateway_bytes(),
             draining: self.draining,
             rejects_common_name: Arc::new(move || client_cert_auth && state.auth().is_enabled()),
         };

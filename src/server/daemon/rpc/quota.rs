@@ -31,7 +31,7 @@ impl Quota {
     /// ResourceExhausted when the key space has no room for it; Unavailable when the alarm cannot be raised.
     pub(super) async fn admit(&self, cost: u64) -> Result<(), Status> {
         let Some(bytes) = self.bytes.filter(|_| cost > 0) else { return Ok(()) };
-        // What a compaction gave up is room, also where its memory is not taken back yet: half of a chunk may be dead.
+        // Compacted records do not count, because their space is reclaimed in the background.
         let size = self.state.store().size_in_use_in_bytes();
         if size + cost < bytes {
             return Ok(());

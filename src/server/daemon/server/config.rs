@@ -23,6 +23,7 @@ use kvorum_telemetry::logs;
 use notes::{Advice, DEPRECATIONS, log_advice, log_note};
 use tls::TlsConfig;
 
+use super::memory_limit;
 use super::socket::is_same_address;
 use crate::rpc::AuthOptions;
 
@@ -75,6 +76,10 @@ pub struct Config {
     pub max_concurrent_streams: u32,
     /// As the user gave it: 0 means 2 GiB, negative no limit. See [`Config::quota_bytes`].
     pub quota_backend_bytes: i64,
+    /// `--kvorum-memory-limit-bytes`, or else the detected limit. `None` means no limit.
+    pub memory_bytes: Option<u64>,
+    /// `--kvorum-api-threads`; 0 selects a number from the CPU count.
+    pub api_threads: usize,
     /// None: history is never compacted by itself.
     pub auto_compaction: Option<AutoCompaction>,
     pub watch_progress_notify_interval: Duration,
@@ -317,6 +322,8 @@ fn build(settings: &Settings) -> Result<Config, String> {
         max_request_bytes: keep(settings.uint("max-request-bytes")),
         max_concurrent_streams: u32::try_from(settings.uint("max-concurrent-streams")).unwrap_or(u32::MAX),
         quota_backend_bytes: settings.int("quota-backend-bytes"),
+        memory_bytes: memory_limit::resolve(settings.int("kvorum-memory-limit-bytes"))?,
+        api_threads: api_threads(settings)?,
         auto_compaction: auto_compaction(settings)?,
         watch_progress_notify_interval: settings
             .duration("watch-progress-notify-interval")
@@ -391,6 +398,13 @@ fn is_gate_enabled(settings: &Settings, name: &str) -> bool {
 }
 
 /// Clamps a level that this release does not know, so that flags written for a later release survive a rollback.
+fn api_threads(settings: &Settings) -> Result<usize, String> {
+    match settings.uint("kvorum-api-threads") {
+        threads @ ..=256 => Ok(threads as usize),
+        threads => Err(format!("--kvorum-api-threads={threads} is too high; use 0 to 256")),
+    }
+}
+
 fn max_feature_level(settings: &Settings) -> Result<FeatureLevel, String> {
     match settings.text("kvorum-max-feature-level").as_str() {
         "" => Ok(FeatureLevel::LATEST),

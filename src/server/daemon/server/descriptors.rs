@@ -24,13 +24,13 @@ pub(super) struct Budget {
 
 impl Budget {
     /// Raises the soft limit to the hard limit, as the Go runtime does, and divides it.
-    pub(super) fn claim() -> io::Result<Budget> {
+    pub(super) fn claim(quota_bytes: Option<u64>) -> io::Result<Budget> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
             tracing::warn!(%error, "failed to raise the file descriptor limit");
         }
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
-        Budget::divide(limit as usize).ok_or_else(|| {
+        Budget::divide(limit as usize, quota_bytes).ok_or_else(|| {
             io::Error::other(format!(
                 "file descriptor limit of etcd process is too low; please set higher: \
                  the limit (ulimit -n) is {limit} and must be above {RESERVED}"
@@ -38,11 +38,18 @@ impl Budget {
         })
     }
 
-    fn divide(limit: usize) -> Option<Budget> {
+    fn divide(limit: usize, quota_bytes: Option<u64>) -> Option<Budget> {
         let available = limit.checked_sub(RESERVED).filter(|available| *available > 0)?;
+        let available = available - quota_bytes.map_or(usize::MAX, segment_files).min(available / 2);
         let extra = available / 64;
         Some(Budget { clients: available - AUXILIARY_POOLS * extra, auxiliary: AUXILIARY_MIN + extra })
     }
+}
+
+/// Estimates how many segment files can be open. A small volume holds up to 64, and 16 more may be undersized.
+/// On a large volume they have 64 MiB each, and hold the data, as much garbage, and a snapshot being received.
+fn segment_files(quota_bytes: u64) -> usize {
+    80 + 3 * (quota_bytes >> 26) as usize
 }
 
 #[cfg(test)]
@@ -50,10 +57,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_larger_quota_reserves_descriptors_for_its_segments() {
+        for quota in [Some(100 << 30), None] {
+            let Budget { clients, auxiliary } = Budget::divide(65_536, quota).unwrap();
+            assert!(clients > 30_000 && clients + AUXILIARY_POOLS * auxiliary + 3 * 1600 < 65_536);
+        }
+    }
+
+    #[test]
     fn full_pools_leave_descriptors_for_storage_and_raft() {
-        assert_eq!(Budget::divide(RESERVED), None);
+        assert_eq!(Budget::divide(RESERVED, None), None);
         for limit in [RESERVED + 1, 1024, 1 << 30] {
-            let Budget { clients, auxiliary } = Budget::divide(limit).unwrap();
+            let Budget { clients, auxiliary } = Budget::divide(limit, Some(0)).unwrap();
             assert!(clients > 0 && clients + AUXILIARY_POOLS * auxiliary + 100 <= limit, "{limit}");
         }
     }

@@ -43,7 +43,7 @@ impl Facts for Running {
     }
 
     fn serializable_read(&self) -> Result<(), String> {
-        // The store is in memory and always answers; only a corrupt cluster must not.
+        // The index is in memory, and a failed disk read stops the member.
         Ok(())
     }
 

@@ -20,6 +20,7 @@ use super::descriptors::Budget;
 use super::facts::Running;
 use super::handshake::{HandshakeLimits, Handshakes, Security};
 use super::member::Member;
+use super::memory_limit::is_machine_size;
 use super::peer_port::PeerPort;
 use super::peer_san::SanVerifier;
 use super::port::{self, Http, Pool, Stage, Versions};
@@ -231,9 +232,15 @@ impl Ports {
     }
 }
 
+/// Requests are limited only by a cgroup or the flag, and not by the machine's memory.
+fn request_memory_bytes(config: &Config) -> Option<u64> {
+    config.memory_bytes.filter(|bytes| !is_machine_size(*bytes))
+}
+
 fn http_options(config: &Config) -> Http {
     Http {
         streams_max: config.max_concurrent_streams,
+        stream_window_bytes: rpc::stream_window_bytes(request_memory_bytes(config)),
         keepalive: config.keepalive,
         header_timeout: HEADER_TIMEOUT,
     }
@@ -276,6 +283,7 @@ fn services(config: &Config, identity: &Identity, member: &Member, metrics: &Met
         gateway: config.gateway,
         limits: rpc::Limits {
             streams_max: config.max_concurrent_streams,
+            memory_bytes: request_memory_bytes(config),
             txn_ops_max: config.max_txn_ops,
             request_bytes_max: config.max_request_bytes,
             election: config.election,

@@ -12,7 +12,7 @@ use kvorum_core::clock::{Clock, SystemClock, WallClock};
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::{Applier, State};
 use kvorum_state::watch::Hub;
-use kvorum_storage::{Checkpoints, DataDir, wal};
+use kvorum_storage::{Ballast, Checkpoints, DataDir, wal};
 use kvorum_telemetry::metrics::Metrics;
 use tokio_util::sync::CancellationToken;
 
@@ -53,14 +53,7 @@ impl Member {
         tls: kvorum_tls::Connector,
         metrics: &Metrics,
     ) -> Result<Self, Error> {
-        let (fsync, written) = (metrics.clone(), metrics.clone());
-        let options = wal::Options {
-            on_sync: Some(Arc::new(move |took| fsync.disk.wal_fsync.observe(took))),
-            on_write: Some(Arc::new(move |bytes, took| written.disk.wrote(bytes, took))),
-            unsafe_no_fsync: config.unsafe_no_fsync,
-            ..wal::Options::default()
-        };
-        let (wal, recovered) = wal::Wal::open(data.wal(), options)?;
+        let (wal, recovered) = wal::Wal::open(data.wal(), wal_options(config, metrics))?;
         let checkpoints =
             Checkpoints::open(&data.snap(), config.max_snapshots.unwrap_or(0)).map_err(Error::Checkpoints)?;
         let applier = Applier::new();
@@ -88,6 +81,11 @@ impl Member {
             max_request_bytes: config.max_request_bytes,
             managed_membership: config.managed_membership,
             feature_levels,
+            resources: Some(raft::Resources {
+                memory_bytes: config.memory_bytes,
+                quota_bytes: config.quota_bytes(),
+                ballasts: ballasts(config),
+            }),
             on_applied: Box::new(move |revision, events| {
                 count_events(&written, events);
                 watchers.notify(revision, events);
@@ -233,6 +231,26 @@ impl Member {
                 return;
             }
         }
+    }
+}
+
+/// Returns a ballast for each volume. The last one is on the WAL's volume.
+pub(super) fn ballasts(config: &Config) -> Vec<Ballast> {
+    std::iter::once(&config.data_dir)
+        .chain(&config.wal_dir)
+        .map(|directory| Ballast::new(directory))
+        .collect()
+}
+
+fn wal_options(config: &Config, metrics: &Metrics) -> wal::Options {
+    let (fsync, written, default) = (metrics.clone(), metrics.clone(), wal::Options::default());
+    wal::Options {
+        on_sync: Some(Arc::new(move |took| fsync.disk.wal_fsync.observe(took))),
+        on_write: Some(Arc::new(move |bytes, took| written.disk.wrote(bytes, took))),
+        unsafe_no_fsync: config.unsafe_no_fsync,
+        tail_bytes: (config.memory_bytes.unwrap_or(u64::MAX) / 32).min(default.tail_bytes as u64) as usize,
+        ballast: ballasts(config).pop(),
+        ..default
     }
 }
 

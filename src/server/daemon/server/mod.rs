@@ -12,6 +12,7 @@
 //!   drain clients, then stop Raft            so that requests in flight complete
 //! ```
 
+mod api_threads;
 mod compactor;
 pub mod config;
 mod connection;
@@ -22,6 +23,7 @@ mod handshake;
 mod header_trace;
 mod listeners;
 mod member;
+mod memory_limit;
 mod peer_port;
 mod peer_san;
 mod port;
@@ -31,4 +33,5 @@ mod socket;
 mod systemd;
 mod tls;
 
+pub use api_threads::api_runtime;
 pub use run::{Ended, Error, run};

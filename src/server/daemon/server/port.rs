@@ -26,7 +26,6 @@ use super::socket::Listener;
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
 /// opens thousands of watches on one stream sends many (h2 0.4.16 and later).
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// The size limit for a call's metadata, as in grpc-go.
 const METADATA_BYTES_MAX: u32 = 16 << 20;
 /// Calls that a client may cancel while the server is stalled. Beyond this, h2 closes the connection.
@@ -38,6 +37,7 @@ const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Http {
     /// Zero means no limit.
     pub(super) streams_max: u32,
+    pub(super) stream_window_bytes: u32,
     pub(super) keepalive: Keepalive,
     /// The time for sending the HTTP/2 preface, or the headers of each HTTP/1 request.
     pub(super) header_timeout: Duration,
@@ -206,7 +206,8 @@ fn builder(http: Http) -> Builder<TokioExecutor> {
         .http2()
         .timer(TokioTimer::new())
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(http.stream_window_bytes)
+        .max_send_buf_size(crate::rpc::FRAME_BYTES)
         .max_concurrent_streams((http.streams_max > 0).then_some(http.streams_max))
         .max_header_list_size(METADATA_BYTES_MAX)
         .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
@@ -228,7 +229,12 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_does_not_finish_its_headers_is_disconnected() {
         let keepalive = Keepalive { interval: None, timeout: Duration::from_secs(20) };
-        let http = Http { streams_max: 0, keepalive, header_timeout: Duration::from_millis(20) };
+        let http = Http {
+            streams_max: 0,
+            stream_window_bytes: 1 << 20,
+            keepalive,
+            header_timeout: Duration::from_millis(20),
+        };
         let pool = Pool::new(1);
         for sent in ["", "PRI * HTTP/2.0\r\n", "GET /health HTTP/1.1\r\nHost: localhost\r\nAccept:"] {
             let (mut client, server) = UnixStream::pair().unwrap();

@@ -15,7 +15,7 @@ use super::corruption::Withdrawal;
 use super::descriptors::Budget;
 use super::facts::count_leader_changes;
 use super::listeners::Ports;
-use super::member::{Member, Waited};
+use super::member::{Member, Waited, ballasts};
 use super::tls::MemberTls;
 
 /// How a run ended without an error.
@@ -74,11 +74,12 @@ impl Error {
 /// Runs a member until `stop`, its removal, or a fault.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error> {
     log_config(&config);
-    let budget = Budget::claim().map_err(Error::Port)?;
+    let budget = Budget::claim(config.quota_bytes()).map_err(Error::Port)?;
     let metrics = Metrics::new(config.extensive_metrics);
     metrics.set_features(&config.feature_gates);
     metrics.log_slow_calls(config.warning_unary_request);
     metrics.log_slow_applies(config.warning_apply);
+    ballasts(&config).iter().for_each(storage::Ballast::release_if_full);
     let data = bootstrap::open_data_dir(&config.data_dir, config.wal_dir.as_deref(), &config.first_start)?;
     let tls = MemberTls::load(&config)?;
     let names = Names::asking(config.name_servers.iter().copied());
@@ -170,6 +171,7 @@ fn log_config(config: &Config) {
         election_timeout = ?config.election,
         snapshot_count = config.snapshot_count,
         snapshot_catchup_entries = config.snapshot_catchup_entries,
+        memory_limit_bytes = config.memory_bytes,
         "starting a member"
     );
     config.log_notes();

@@ -82,7 +82,7 @@ async fn the_leader_appends_no_forwarded_proposal_that_members_cannot_apply() {
         codec::proposal(&encode(Command::RaiseFeatureLevel(NEW))),
         codec::raise_level(NEW),
     ]
-    .map(|proposal| proposals.add(proposals.next_sequence(), proposal));
+    .map(|proposal| proposals.add(proposals.next_sequence(), proposal, None));
     assert_eq!(cluster.put(follower, "after").await.unwrap().index.0, before.0 + 1);
 }
 

@@ -112,6 +112,7 @@ impl TestMember {
             pre_vote: true,
             max_request_bytes: 1 << 20,
             managed_membership: false,
+            resources: None,
             feature_levels: self.feature_levels.clone(),
             on_applied: Box::new(|_, _| {}),
             metrics: Metrics::new(false),

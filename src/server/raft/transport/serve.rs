@@ -22,7 +22,9 @@ use super::{PREFACE, snapshot};
 use crate::codec::{self, bad};
 use crate::shared::Shared;
 use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
-use crate::{change, divergence, failover, feature_level, found, leadership, lease, read_index};
+use crate::{
+    change, divergence, failover, feature_level, flow_control, found, leadership, lease, read_index,
+};
 
 /// Control requests that one peer may have under way here.
 const REQUESTS_MAX: usize = 256;
@@ -296,6 +298,7 @@ fn check_forwarded(shared: &Shared, proposal: &Bytes) -> io::Result<()> {
     let command = codec::forwarded_envelope(proposal)?.command;
     feature_level::require(shared, command.name(), command.feature_level())
         .and_then(|()| shared.retention.admit(&command))
+        .and_then(|()| flow_control::check_wal_backlog(shared, proposal.len()))
         .map_err(io::Error::other)
 }
 

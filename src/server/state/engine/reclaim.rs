@@ -8,13 +8,21 @@
 
 use std::io;
 
+use kvorum_core::feature::FeatureLevel;
+
 use super::Engine;
+
+/// Each restart and each defragmentation seals a segment early, and each segment holds a file descriptor. Small
+/// segments are merged if there are more than this.
+const SMALL_SEGMENTS_MAX: usize = 16;
 
 /// Which segments to reclaim.
 #[derive(Clone, Copy, Debug)]
 pub enum Reclaim {
     /// Sealed segments that are at least half garbage.
     Sparse,
+    /// Segments that are at least one eighth garbage, for when space is low.
+    Eager,
     /// Segments below this ID that have any garbage.
     AllBelow(u64),
 }
@@ -34,11 +42,18 @@ impl Engine {
         if !self.uses_segments() {
             return Ok(false);
         }
-        let (below, is_sparse_only) = match scope {
-            Reclaim::Sparse => (self.segments.sealed_below(), true),
-            Reclaim::AllBelow(id) => (id, false),
+        let mut below = match scope {
+            Reclaim::Sparse | Reclaim::Eager => self.segments.sealed_below(),
+            Reclaim::AllBelow(id) => id,
         };
-        let usage = self.state.store().segment_usage();
+        let mut usage = self.state.store().segment_usage();
+        let is_active_sparse =
+            usage.get(&below).is_some_and(|active| 2 * active.live_bytes <= active.file_bytes);
+        if matches!(scope, Reclaim::Eager) && is_active_sparse {
+            self.segments.seal()?;
+            below += 1;
+            usage = self.state.store().segment_usage();
+        }
         let checkpoint_holds_garbage = self.latest().is_some_and(|latest| match &latest.state {
             Some(state) => state.space.segment_ids().range(..below).any(|id| !usage.contains_key(id)),
             None => true,
@@ -46,14 +61,37 @@ impl Engine {
         if checkpoint_holds_garbage {
             return Ok(true);
         }
-        let candidates = usage.range(..below).map(|(_, usage)| usage).filter(|usage| match is_sparse_only {
-            true => 2 * usage.live_bytes <= usage.file_bytes,
-            false => usage.live_bytes < usage.file_bytes,
+        let sealed = usage.range(..below).map(|(_, usage)| usage);
+        let small_bytes = self.segments.segment_bytes() / 2;
+        let must_merge =
+            sealed.clone().filter(|usage| usage.file_bytes < small_bytes).count() > SMALL_SEGMENTS_MAX;
+        let candidates = sealed.filter(|usage| match scope {
+            _ if must_merge && usage.file_bytes < small_bytes => true,
+            Reclaim::Sparse => 2 * usage.live_bytes <= usage.file_bytes,
+            Reclaim::Eager => 8 * usage.live_bytes <= 7 * usage.file_bytes,
+            Reclaim::AllBelow(_) => usage.live_bytes < usage.file_bytes,
         });
         let Some(segment) = candidates.min_by_key(|usage| usage.live_bytes) else { return Ok(false) };
-        self.segments.check_space(segment.live_bytes)?;
+        self.segments.check_append(segment.live_bytes)?;
         self.state.store().rewrite_chunks(&segment.chunks, Some(&self.segments))?;
         Ok(true)
+    }
+
+    /// Estimates the free space that the next checkpoint and the next reclaim step need together. Returns `None`
+    /// while a checkpoint with all values is being written, because it has already taken part of that space.
+    pub fn working_bytes(&self) -> Option<u64> {
+        let store = self.state.store();
+        if self.state.feature_level() == FeatureLevel::BASE {
+            return (!self.saving.is_locked()).then(|| store.size_in_use_in_bytes());
+        }
+        let checkpoint = self.latest().filter(|latest| latest.state.is_some());
+        let checkpoint_bytes = checkpoint.map_or(0, |latest| latest.file.size_bytes);
+        Some(store.unwritten_bytes() + 2 * checkpoint_bytes + self.segments.segment_bytes())
+    }
+
+    /// Deletes all checkpoints but the newest, unless one is being written.
+    pub fn drop_older_checkpoints(&self) -> io::Result<()> {
+        self.saving.try_lock().map_or(Ok(()), |_saving| self.checkpoints.drop_older())
     }
 
     /// Returns a value that changes whenever [`Engine::reclaim`] may have new work, or `None` while a compaction

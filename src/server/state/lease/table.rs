@@ -15,6 +15,11 @@ use kvorum_core::types::{LeaseId, LogIndex, Term};
 
 use super::TTL_MAX;
 
+/// Estimated memory of a lease, with its timer, its copy in a checkpoint and the first node of its key set.
+const LEASE_BYTES: usize = 640;
+/// Estimated memory of an attached key, beside the key itself.
+const KEY_BYTES: usize = 80;
+
 /// One lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
@@ -55,6 +60,8 @@ impl Lease {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
+    /// Estimated memory of all attached keys.
+    key_bytes: usize,
 }
 
 impl LeaseTable {
@@ -75,6 +82,12 @@ impl LeaseTable {
         self.leases.is_empty()
     }
 
+    /// Estimates the memory that the leases and their keys take.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> u64 {
+        (self.len() * LEASE_BYTES + self.key_bytes) as u64
+    }
+
     /// Adds a lease from an etcd snapshot. A `remaining_ttl` of 0 means the full TTL.
     #[doc(hidden)]
     pub fn import(&mut self, id: LeaseId, ttl: i64, remaining_ttl: i64) {
@@ -88,7 +101,9 @@ impl LeaseTable {
     }
 
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
-        self.leases.remove(&id)
+        let lease = self.leases.remove(&id)?;
+        self.key_bytes -= lease.keys.iter().map(|key| KEY_BYTES + key.len()).sum::<usize>();
+        Some(lease)
     }
 
     pub(crate) fn renew(&mut self, term: Term, ids: &[LeaseId]) {
@@ -110,14 +125,18 @@ impl LeaseTable {
 
     /// Copies the key, which would otherwise keep a whole request in memory.
     pub(crate) fn attach(&mut self, id: LeaseId, key: &[u8]) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            Arc::make_mut(&mut lease.keys).insert(Bytes::copy_from_slice(key));
+        if let Some(lease) = self.leases.get_mut(&id)
+            && Arc::make_mut(&mut lease.keys).insert(Bytes::copy_from_slice(key))
+        {
+            self.key_bytes += KEY_BYTES + key.len();
         }
     }
 
     pub(crate) fn detach(&mut self, id: LeaseId, key: &[u8]) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            Arc::make_mut(&mut lease.keys).remove(key);
+        if let Some(lease) = self.leases.get_mut(&id)
+            && Arc::make_mut(&mut lease.keys).remove(key)
+        {
+            self.key_bytes -= KEY_BYTES + key.len();
         }
     }
 
@@ -125,7 +144,7 @@ impl LeaseTable {
     pub(crate) fn without_keys(&self) -> Self {
         let none = Arc::default();
         let leases = self.iter().map(|(id, lease)| (id, Lease { keys: Arc::clone(&none), ..*lease }));
-        Self { leases: leases.collect() }
+        Self { leases: leases.collect(), key_bytes: 0 }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -155,6 +174,6 @@ impl LeaseTable {
             };
             leases.insert(id, lease);
         }
-        Some(Self { leases })
+        Some(Self { leases, key_bytes: 0 })
     }
 }

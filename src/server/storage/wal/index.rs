@@ -36,7 +36,7 @@ pub(super) struct Index {
     slots: VecDeque<Slot>,
     /// Slots below this position hold no payload (a budget of 0, as in recovery, keeps none).
     cached_from: usize,
-    cached_bytes: usize,
+    pub(super) cached_bytes: usize,
     tail_bytes_max: usize,
     vote: Option<Bytes>,
     committed: Option<Bytes>,

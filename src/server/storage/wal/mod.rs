@@ -39,8 +39,8 @@ use self::index::Index;
 #[doc(hidden)]
 pub use self::segment::stored_bytes;
 use self::writer::Queue;
-use super::UnsupportedVersion;
-use super::fs::{Disk, Fs};
+use super::fs::{Disk, Fs, Space};
+use super::{Ballast, UnsupportedVersion};
 
 const BUDGET_BYTES_MIN: u64 = 1 << 20;
 const BUDGET_BYTES_MAX: u64 = 512 << 20;
@@ -100,6 +100,8 @@ pub struct Options {
     pub unsafe_no_fsync: bool,
     pub on_sync: Option<OnSync>,
     pub on_write: Option<OnWrite>,
+    /// Released if a write finds the volume full.
+    pub ballast: Option<Ballast>,
 }
 
 impl Default for Options {
@@ -110,6 +112,7 @@ impl Default for Options {
             unsafe_no_fsync: false,
             on_sync: None,
             on_write: None,
+            ballast: None,
         }
     }
 }
@@ -181,6 +184,21 @@ impl Look {
     /// As [`Wal::read`].
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         self.index.find(range, bytes_max).into_iter().map(index::Found::load).collect()
+    }
+}
+
+/// Entries that are in memory or at a known position on disk.
+#[doc(hidden)]
+pub struct Located(Vec<index::Found>);
+
+impl Located {
+    /// Returns whether [`Self::load`] needs no disk read.
+    pub fn is_cached(&self) -> bool {
+        self.0.iter().all(|found| matches!(found, index::Found::Here(_)))
+    }
+
+    pub fn load(self) -> io::Result<Vec<Entry>> {
+        self.0.into_iter().map(index::Found::load).collect()
     }
 }
 
@@ -280,9 +298,25 @@ impl Wal {
     /// Entries with an index in `range` that are present, in order, as many as fit `bytes_max`
     /// (at least one). Sees what [`Wal::append`] took in before it is durable.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        // Only the places are looked up under the lock; disk reads happen outside.
-        let found = self.index.lock().find(range, bytes_max);
-        found.into_iter().map(index::Found::load).collect()
+        self.locate(range, bytes_max).load()
+    }
+
+    /// Finds the entries that [`Wal::read`] returns, without reading the disk.
+    #[doc(hidden)]
+    pub fn locate(&self, range: Range<u64>, bytes_max: usize) -> Located {
+        Located(self.index.lock().find(range, bytes_max))
+    }
+
+    /// Returns the size of the payloads in memory. It exceeds [`Options::tail_bytes`] if the disk falls behind.
+    #[doc(hidden)]
+    pub fn cached_bytes(&self) -> u64 {
+        self.index.lock().cached_bytes as u64
+    }
+
+    /// Returns the size and free space of the log's volume.
+    #[doc(hidden)]
+    pub fn space(&self) -> io::Result<Space> {
+        self.fs.space(&self.directory)
     }
 
     /// Term and index of the first entry of each term that is present, oldest first.
@@ -297,7 +331,7 @@ impl Wal {
 
     /// Returns the free space on the log's volume.
     pub fn free_bytes(&self) -> io::Result<u64> {
-        Ok(self.fs.space(&self.directory)?.free)
+        Ok(self.space()?.free)
     }
 
     /// Returns the last index to purge so that the entries up to `through` take at most `bytes`, if they take more.

@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::index::{Index, Segment};
 use super::segment::{Header, Place};
 use super::{Options, Record};
+use crate::Ballast;
 use crate::fs::{File, Fs};
 
 /// Zeros are written ahead of the data, so that a sync does not have to grow the file: as much again as there is, and
@@ -224,7 +225,6 @@ impl Writer {
 
     fn write(&mut self, jobs: &[Job]) -> io::Result<()> {
         self.roll_if_full()?;
-        let ahead_bytes = self.ahead_bytes_max();
         let current = self.current.as_mut().expect("a segment is open");
         let header = current.segment.header;
         let base = current.offset;
@@ -239,13 +239,10 @@ impl Writer {
             }
             header.push_record(&mut batch, base, record);
         }
-        current.fill(base + batch.len() as u64, ahead_bytes)?;
-        let start = Instant::now();
-        current.segment.file.write_at(&batch, base)?;
+        let took = self.append(&batch, self.ahead_bytes_max())?;
         if let Some(on_write) = &self.options.on_write {
-            on_write(batch.len() as u64, start.elapsed());
+            on_write(batch.len() as u64, took);
         }
-        current.offset += batch.len() as u64;
         jobs.iter().flat_map(|job| &job.records).for_each(|record| self.written.note(record));
         let purged = jobs.iter().flat_map(|job| &job.records).any(|r| matches!(r, Record::Purged { .. }));
         // Segments go only after the purge point that lets them go is durable.
@@ -253,6 +250,45 @@ impl Writer {
             self.sync()?;
         }
         self.settle(places, purged)
+    }
+
+    /// Appends to the open segment. Returns the duration of the write.
+    fn append(&mut self, data: &[u8], ahead_bytes: u64) -> io::Result<Duration> {
+        self.retry_if_full(ahead_bytes, |writer, ahead_bytes| {
+            let current = writer.current.as_mut().expect("a segment is open");
+            let end = current.offset + data.len() as u64;
+            current.fill(end, ahead_bytes)?;
+            let start = Instant::now();
+            current.segment.file.write_at(data, current.offset)?;
+            current.offset = end;
+            Ok(start.elapsed())
+        })
+    }
+
+    /// If the volume is full, gives up preallocation, the spare segments and the ballast, in that order.
+    /// `write` must not sync, because a failed sync cannot be retried.
+    fn retry_if_full<T>(
+        &mut self,
+        mut ahead_bytes: u64,
+        mut write: impl FnMut(&mut Self, u64) -> io::Result<T>,
+    ) -> io::Result<T> {
+        loop {
+            let error = match write(self, ahead_bytes) {
+                Err(error)
+                    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+                {
+                    error
+                }
+                result => return result,
+            };
+            if ahead_bytes > 1 {
+                ahead_bytes = 1;
+            } else if let Some(spare) = self.spares.pop() {
+                self.fs.remove(&spare)?;
+            } else if !self.options.ballast.as_ref().is_some_and(Ballast::release) {
+                return Err(error);
+            }
+        }
     }
 
     /// Neither a new segment nor new blocks are needed.
@@ -326,8 +362,7 @@ impl Writer {
         let mut end = Vec::new();
         current.segment.header.push_batch(&mut end, current.offset, self.durable);
         current.segment.header.push_end(&mut end, current.offset);
-        current.segment.file.write_at(&end, current.offset)?;
-        current.offset += end.len() as u64;
+        self.append(&end, 1)?;
         self.sync()?;
         self.begin_segment()
     }
@@ -338,14 +373,17 @@ impl Writer {
     fn begin_segment(&mut self) -> io::Result<()> {
         let header = Header { sequence: self.next_sequence, salt: rand::random() };
         let path = self.folder.join(file_name(header.sequence));
-        let (unnamed, file, filled) = self.blank_file(header.sequence)?;
+        let (unnamed, file, filled) =
+            self.retry_if_full(1, |writer, _| writer.blank_file(header.sequence))?;
         let segment = Segment { header, file, greatest: None };
         let mut start = header.encode().to_vec();
         header.push_batch(&mut start, 0, self.durable);
         self.written.records().for_each(|record| header.push_record(&mut start, 0, record));
         let mut current = Current { segment: segment.clone(), offset: start.len() as u64, filled };
-        current.fill(current.offset, self.ahead_bytes_max())?;
-        segment.file.write_at(&start, 0)?;
+        self.retry_if_full(self.ahead_bytes_max(), |_, ahead_bytes| {
+            current.fill(current.offset, ahead_bytes)?;
+            segment.file.write_at(&start, 0)
+        })?;
         segment.file.sync_data()?;
         self.fs.rename(&unnamed, &path)?;
         self.fs.sync_folder(&self.folder)?;

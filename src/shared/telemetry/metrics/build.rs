@@ -11,7 +11,7 @@ use prometheus::{
 
 use super::peer;
 use super::timings::Timings;
-use super::{Auth, Disk, Health, Lease, Mvcc, Network, Own, Seconds, Server, Tls};
+use super::{Auth, Capacity, Disk, Health, Lease, Mvcc, Network, Own, Seconds, Server, Tls};
 
 /// First bound in seconds, factor, number of bounds; etcd's.
 type Buckets = (f64, f64, usize);
@@ -21,6 +21,7 @@ pub(super) const ROUND_TRIP: Buckets = (0.0001, 2.0, 16);
 pub(super) const SNAPSHOT: Buckets = (0.1, 2.0, 10);
 const HASH: Buckets = (0.01, 2.0, 15);
 const BACKEND_SNAPSHOT: Buckets = (0.01, 2.0, 17);
+const DEFRAGMENT: Buckets = (0.1, 2.0, 13);
 const LEASE_TTL: Buckets = (1.0, 2.0, 24);
 const APPLY: Buckets = (0.0001, 2.0, 20);
 
@@ -185,7 +186,7 @@ impl<'a> Build<'a> {
         let ranges = self.histograms(name, "Time to read a range.", &["success"], bounds(APPLY));
         Mvcc {
             db_total_size_bytes: self
-                .gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the key space with its history."),
+                .gauge("etcd_mvcc_db_total_size_in_bytes", "Database size, including unreclaimed space."),
             db_total_size_in_use_bytes: self
                 .gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the key space in use, in bytes."),
             put: self.counter("etcd_mvcc_put_total", "Puts applied."),
@@ -260,10 +261,37 @@ impl<'a> Build<'a> {
                 "Time to stream a snapshot to a client.",
                 BACKEND_SNAPSHOT,
             ),
+            defragment: self.seconds(
+                "etcd_disk_backend_defrag_duration_seconds",
+                "Time to defragment.",
+                DEFRAGMENT,
+            ),
+            defragment_in_flight: self
+                .gauge("etcd_disk_defrag_inflight", "1 while this member is defragmenting, else 0."),
             wal_write: self.seconds("etcd_disk_wal_write_duration_seconds", "WAL write latency.", DISK),
             wal_write_bytes: self.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL."),
             fd_used: self.gauge("os_fd_used", "Open file descriptors."),
             fd_limit: self.gauge("os_fd_limit", "File descriptor limit."),
+        }
+    }
+
+    pub(super) fn capacity(&self) -> Capacity {
+        Capacity {
+            memory_limit_bytes: self.gauge("kvorum_memory_limit_bytes", "Memory limit; 0 if there is none."),
+            index_bytes: self.gauge(
+                "kvorum_memory_index_bytes",
+                "Estimated memory of the key index, leases and values that are not on disk.",
+            ),
+            index_limit_bytes: self.gauge(
+                "kvorum_memory_index_limit_bytes",
+                "Index size at which NOSPACE is raised; 0 if there is none.",
+            ),
+            disk_free_bytes: self.gauges("kvorum_disk_free_bytes", "Free space on the volume.", &["volume"]),
+            disk_reserve_bytes: self.gauges(
+                "kvorum_disk_reserve_bytes",
+                "Free space below which NOSPACE is raised.",
+                &["volume"],
+            ),
         }
     }
 

@@ -52,6 +52,7 @@ pub struct Families {
     pub auth: Auth,
     pub tls: Tls,
     pub disk: Disk,
+    pub capacity: Capacity,
     pub health: Health,
     pub own: Own,
     grpc: rpc::Families,
@@ -183,10 +184,23 @@ pub struct Disk {
     pub checkpoint: Seconds,
     /// Time to stream a snapshot to a client.
     pub backend_snapshot: Seconds,
+    pub defragment: Seconds,
+    pub defragment_in_flight: IntGauge,
     wal_write: Seconds,
     wal_write_bytes: IntGauge,
     fd_used: IntGauge,
     fd_limit: IntGauge,
+}
+
+/// `kvorum_memory_*` and `kvorum_disk_*`: how close the member is to raising NOSPACE.
+pub struct Capacity {
+    pub memory_limit_bytes: IntGauge,
+    pub index_bytes: IntGauge,
+    pub index_limit_bytes: IntGauge,
+    /// Label `volume`.
+    pub disk_free_bytes: IntGaugeVec,
+    /// Label `volume`.
+    pub disk_reserve_bytes: IntGaugeVec,
 }
 
 /// What probes were told.
@@ -228,6 +242,7 @@ impl Metrics {
             auth: build.auth(),
             tls: build.tls(),
             disk: build.disk(),
+            capacity: build.capacity(),
             health: build.health(),
             own: build.own(),
             grpc: rpc::Families::new(&build, extensive),

@@ -16,6 +16,15 @@ pub(super) const KVORUM: &[Flag] = &[
         .range("0 or higher; empty means the highest level of this release")
         .help("Highest feature level that the leader may raise the cluster to. Set 0 during an upgrade from 0.1 to \
                keep rollback possible. It never lowers the cluster's level."),
+    Flag::int("kvorum-memory-limit-bytes", "0")
+        .releases(Releases::Kvorum)
+        .range("at least 33554432; 0 means the cgroup's limit or else the machine's memory; negative means no limit")
+        .help("Memory that the member may use. Buffers are sized from it, and the NOSPACE alarm is raised before \
+               the key index outgrows it."),
+    Flag::uint("kvorum-api-threads", "0")
+        .releases(Releases::Kvorum)
+        .range("0 to 256")
+        .help("Threads that serve client requests. 0 selects 1 for up to 2 CPUs, otherwise half of the CPUs, up to 8."),
     Flag::bool("kvorum-hold-when-removed", "false")
         .releases(Releases::Kvorum)
         .help("If this member is removed from the cluster, stay up in state removed and serve probes \
@@ -68,9 +77,8 @@ pub(super) const MEMBER: &[Flag] = &[
     Flag::text("data-dir", "").help("Data directory; empty means NAME.etcd."),
     Flag::text("wal-dir", "").help("Dedicated WAL directory. Defaults to member/wal in the data directory."),
     Flag::uint("snapshot-count", "10000").help(
-        "Number of applied entries between Raft snapshots. Snapshots \
-                              are taken less often if writing them would use more than 10% \
-                              of the time.",
+        "Number of applied entries between Raft snapshots. At feature level 0, snapshots are taken less often if \
+         writing them would use more than 10% of the time.",
     ),
     Flag::uint("snapshot-catchup-entries", "5000")
         .releases(Releases::Since36)
@@ -105,7 +113,7 @@ pub(super) const MEMBER: &[Flag] = &[
         .help("Keep the server's pages in memory."),
     Flag::int("quota-backend-bytes", "0")
         .range("0 means 2 GiB; negative means no limit")
-        .help("Size of the key space at which the NOSPACE alarm is raised and writes are refused."),
+        .help("Database size in use at which the NOSPACE alarm is raised and writes are refused."),
     Flag::text("backend-bbolt-freelist-type", "map")
         .range("array or map")
         .accepted("select bbolt's freelist type; Kvorum does not use bbolt")

@@ -1,0 +1,107 @@
+//! Finds the memory limit of this process: the smallest of its cgroup's, the parent cgroups' and the machine's.
+
+use std::fs;
+use std::path::Path;
+
+const FLAG_BYTES_MIN: i64 = 32 << 20;
+
+/// Interprets `--kvorum-memory-limit-bytes`.
+pub(super) fn resolve(flag: i64) -> Result<Option<u64>, String> {
+    match flag {
+        0 => Ok(detect(&|path| fs::read_to_string(path).unwrap_or_default())),
+        1..FLAG_BYTES_MIN => Err(format!(
+            "--kvorum-memory-limit-bytes={flag} is too low; use at least {FLAG_BYTES_MIN}, 0 to detect the limit, \
+             or -1 for none"
+        )),
+        _ => Ok(u64::try_from(flag).ok()),
+    }
+}
+
+/// Returns whether a limit is only the size of the machine, because neither a cgroup nor the flag sets one.
+pub(super) fn is_machine_size(bytes: u64) -> bool {
+    field(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:") == Some(bytes >> 10)
+}
+
+/// `read` returns an empty string for a missing file.
+fn detect(read: &dyn Fn(&Path) -> String) -> Option<u64> {
+    let (cgroups, mounts) = (read("/proc/self/cgroup".as_ref()), read("/proc/self/mountinfo".as_ref()));
+    let machine = field(&read("/proc/meminfo".as_ref()), "MemTotal:").map(|kib| kib << 10);
+    mounts.lines().filter_map(|mount| cgroup_limit(mount, &cgroups, read)).chain(machine).min()
+}
+
+/// Returns the limit that applies in the hierarchy of one line of `mountinfo`.
+fn cgroup_limit(mount: &str, cgroups: &str, read: &dyn Fn(&Path) -> String) -> Option<u64> {
+    let (location, source) = mount.split_once(" - ")?;
+    let lists = |names: &str, name| names.split(',').any(|listed| listed == name);
+    // cgroup v2 has one hierarchy, which lists no controller.
+    let controller = match source.split(' ').collect::<Vec<_>>()[..] {
+        ["cgroup2", ..] => "",
+        ["cgroup", _, options] if lists(options, "memory") => "memory",
+        _ => return None,
+    };
+    let mut memberships = cgroups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let (_, cgroup) = memberships.find(|(names, _)| lists(names, controller))?;
+    let mut fields =
+        location.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
+    let (root, mount_point) = (fields.next()?, fields.next()?);
+    let cgroup = Path::new(cgroup).strip_prefix(root).ok()?;
+    let limits = cgroup.ancestors().flat_map(|cgroup| {
+        let read = |name| read(&Path::new(&mount_point).join(cgroup).join(name));
+        [
+            read("memory.max").trim().parse().ok(),
+            read("memory.limit_in_bytes").trim().parse().ok(),
+            // In v1, this includes the parents that a container cannot see.
+            field(&read("memory.stat"), "hierarchical_memory_limit"),
+        ]
+    });
+    limits.flatten().min()
+}
+
+fn field(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(mounts: &str, cgroups: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let proc = [
+            ("/proc/self/mountinfo", mounts),
+            ("/proc/self/cgroup", cgroups),
+            ("/proc/meminfo", "MemTotal:  8 kB\n"),
+        ];
+        detect(&|path| {
+            let file = proc.iter().chain(files).find(|(name, _)| path == Path::new(name));
+            file.map_or("", |(_, text)| text).to_owned()
+        })
+    }
+
+    #[test]
+    fn cgroup_v2_uses_the_smallest_limit_on_the_path() {
+        let mount = "30 24 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw";
+        assert_eq!(limit(mount, "0::/", &[("/cg/memory.max", "100\n")]), Some(100));
+        assert_eq!(limit(mount, "0::/", &[("/cg/memory.max", "max\n")]), Some(8192));
+        let nested = [("/cg/pod/db/memory.max", "300\n"), ("/cg/pod/memory.max", "200\n")];
+        assert_eq!(limit(mount, "0::/pod/db", &nested), Some(200));
+    }
+
+    #[test]
+    fn cgroup_v1_is_found_below_the_root_of_its_mount() {
+        let mounts = "1 2 0:3 / /cg/unified rw - cgroup2 cgroup2 rw\n\
+                      1 2 0:4 /pod/a:b /cg/memory ro - cgroup cgroup rw,memory";
+        let cgroups = "5:cpu,cpuacct:/\n4:memory:/pod/a:b\n0::/";
+        assert_eq!(limit(mounts, cgroups, &[("/cg/memory/memory.limit_in_bytes", "100\n")]), Some(100));
+        let unlimited = ("/cg/memory/memory.limit_in_bytes", "9223372036854771712\n");
+        assert_eq!(limit(mounts, cgroups, &[unlimited]), Some(8192));
+        let parent = ("/cg/memory/memory.stat", "rss 1\nhierarchical_memory_limit 50\n");
+        assert_eq!(limit(mounts, cgroups, &[unlimited, parent]), Some(50));
+    }
+
+    #[test]
+    fn the_flag_overrides_detection() {
+        assert_eq!(resolve(1 << 40), Ok(Some(1 << 40)));
+        assert_eq!(resolve(-1), Ok(None));
+        assert!(resolve(256).unwrap_err().contains("=256 is too low"));
+    }
+}
