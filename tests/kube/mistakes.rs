@@ -153,7 +153,10 @@ pub(crate) fn unschedulable(stage: &Stage) -> Result<()> {
 
 /// The status names an OOM kill and the field that fixes it.
 pub(crate) fn out_of_memory(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "oom", "{replicas: 1, pod: {resources: {limits: {memory: 48Mi}}}}")?;
+    // The member keeps its values in memory and ignores its limit, as 0.1 does.
+    let spec = "{replicas: 1, featureLevel: 0, \
+                pod: {extraArgs: [--kvorum-memory-limit-bytes=-1], resources: {limits: {memory: 48Mi}}}}";
+    let db = Cluster::create(stage, "oom", spec)?;
     db.wait_ready(1)?;
     let endpoint = endpoint(db.bench, db.name)?;
     let value = tempfile::NamedTempFile::new()?;

@@ -110,7 +110,7 @@ pub enum ConditionReason {
     MemberUnhealthy,
     /// A PVC is missing.
     DiskMissing,
-    /// The space quota is used up, and all members refuse writes.
+    /// A member has reached its space quota, its volume size or its memory limit, and all members refuse puts.
     NoSpace,
     /// The cluster has members that the operator did not make.
     MembershipDrift,

@@ -235,8 +235,8 @@ fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
     let on_purpose = matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
     if unhealthy.is_empty() || on_purpose {
         let is_full = roster.seats.iter().any(|seat| seat.told.is_some_and(|told| told.no_space));
-        let message = "the space quota is exceeded and the cluster rejects writes: compact or raise \
-             --quota-backend-bytes, then disarm the NOSPACE alarm";
+        let message = "the cluster rejects puts because a member has reached its space quota, volume size or \
+             memory limit: compact and defragment, or raise that limit, then disarm the NOSPACE alarm";
         return match is_full {
             true => degraded(ConditionReason::NoSpace, message.to_owned()),
             false => nothing_wrong(),

@@ -10,6 +10,7 @@ mod claim;
 mod discovery;
 mod marks;
 mod pod;
+mod quota;
 mod services;
 
 use std::collections::BTreeMap;
@@ -22,8 +23,9 @@ pub(crate) use claim::{REQUESTED_CLASS, prune_protection};
 pub use discovery::{discovery_pod, discovery_service};
 pub use kvorum_planner::names::{CLUSTER_LABEL, selector};
 pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
-pub(crate) use pod::is_quota_outdated;
+pub(crate) use pod::pod_with_quota;
 pub use pod::{HOLDS, Image, LED_AWAY_SINCE, METRICS_PORT, SETTINGS, USER, led_away_since, pod};
+pub(crate) use quota::{Values, is_quota_outdated, quota_bytes};
 pub use services::{client_service, headless_service};
 
 use super::names::Addressing;

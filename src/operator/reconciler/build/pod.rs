@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use super::quota::{Values, quota_bytes};
 use super::{
     CLUSTER_LABEL, LEARNER, LEAVING, MEMBER, MEMBER_LABEL, ROLE_LABEL, VOTER, addressing, headless_name,
     labels, match_labels, owned,
@@ -52,8 +53,18 @@ pub struct Image {
     pub pull_policy: String,
 }
 
-/// The Pod that runs `launch`, on a disk of so many bytes.
+/// Builds a member's Pod for a volume of `disk` bytes, with a space quota that is safe at every feature level.
 pub fn pod(validated: &Validated, launch: &Launch, image: &Image, disk: Option<f64>) -> Pod {
+    pod_with_quota(validated, launch, image, disk.and_then(|disk| quota_bytes(disk, Values::InMemory)))
+}
+
+/// Builds a member's Pod. `None` selects the server's default quota.
+pub(crate) fn pod_with_quota(
+    validated: &Validated,
+    launch: &Launch,
+    image: &Image,
+    quota: Option<u64>,
+) -> Pod {
     let settings = &validated.spec.pod;
     let mut metadata = owned(launch.member.to_string(), validated, pod_labels(validated, launch));
     let mut annotations = settings.annotations.clone();
@@ -63,7 +74,7 @@ pub fn pod(validated: &Validated, launch: &Launch, image: &Image, disk: Option<f
     }
     annotations.insert("kubectl.kubernetes.io/default-container".to_owned(), MEMBER.to_owned());
     metadata.annotations = Some(annotations);
-    Pod { metadata, spec: Some(pod_spec(validated, launch, image, disk)), status: None }
+    Pod { metadata, spec: Some(pod_spec(validated, launch, image, quota)), status: None }
 }
 
 /// Since when clients are led to others than this Pod; `None` while they are led to it.
@@ -83,13 +94,13 @@ fn pod_labels(validated: &Validated, launch: &Launch) -> BTreeMap<String, String
     all
 }
 
-fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, disk: Option<f64>) -> PodSpec {
+fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, quota: Option<u64>) -> PodSpec {
     let settings = &validated.spec.pod;
     PodSpec {
         // Together with the headless Service this is the member's name in DNS.
         hostname: Some(launch.member.to_string()),
         subdomain: Some(headless_name(&validated.name)),
-        containers: vec![container(validated, launch, image, disk)],
+        containers: vec![container(validated, launch, image, quota)],
         volumes: Some(vec![Volume {
             name: "data".to_owned(),
             persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
@@ -114,7 +125,7 @@ fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, disk: Option<
     }
 }
 
-fn container(validated: &Validated, launch: &Launch, image: &Image, disk: Option<f64>) -> Container {
+fn container(validated: &Validated, launch: &Launch, image: &Image, quota: Option<u64>) -> Container {
     let settings = &validated.spec.pod;
     Container {
         name: MEMBER.to_owned(),
@@ -124,7 +135,7 @@ fn container(validated: &Validated, launch: &Launch, image: &Image, disk: Option
         command: Some(vec!["/usr/local/bin/etcd".to_owned()]),
         args: Some(arguments(
             &addressing(&validated.name, &validated.namespace),
-            &place(disk),
+            &place(quota),
             &validated.spec,
             launch,
         )),
@@ -185,27 +196,6 @@ pub(super) fn in_container() -> SecurityContext {
     }
 }
 
-/// How much data a disk has room for, where that is less than the server takes by itself: two checkpoints of all of it, and
-/// half a gigabyte of log.
-fn quota_bytes(disk: f64) -> Option<u64> {
-    const LOG: f64 = 512.0 * 1024.0 * 1024.0;
-    const BY_ITSELF: f64 = 2.0 * 1024.0 * 1024.0 * 1024.0;
-    let room = ((disk - LOG) / 2.0).max(disk / 4.0);
-    (room < BY_ITSELF).then_some(room as u64)
-}
-
-/// Returns whether the operator gave `pod` a smaller space quota than a volume of `disk` bytes allows.
-pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], disk: f64) -> bool {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let args = containers
-        .filter(|container| container.name == MEMBER)
-        .flat_map(|member| member.args.iter().flatten());
-    let current = args
-        .filter(|arg| !extra_args.contains(arg))
-        .find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse::<u64>().ok());
-    current.is_some_and(|current| quota_bytes(disk).is_none_or(|allowed| current < allowed))
-}
-
 /// The user's constraints, else softly over nodes: a cluster on too few nodes is better than none.
 fn spread(validated: &Validated) -> Vec<TopologySpreadConstraint> {
     let wanted = &validated.spec.pod.topology_spread_constraints;
@@ -221,9 +211,9 @@ fn spread(validated: &Validated) -> Vec<TopologySpreadConstraint> {
     }]
 }
 
-fn place(disk: Option<f64>) -> Place {
+fn place(quota_bytes: Option<u64>) -> Place {
     Place {
-        quota_bytes: disk.and_then(quota_bytes),
+        quota_bytes,
         data: format!("{MOUNT}/data"),
         listen_on: Some("0.0.0.0".to_owned()),
         metrics_url: Some(format!("http://0.0.0.0:{METRICS_PORT}")),

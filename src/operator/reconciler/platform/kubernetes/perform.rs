@@ -195,7 +195,9 @@ impl Kubernetes {
     pub(super) fn build_pod(&self, validated: &Validated, found: &Found, launch: &Launch) -> Pod {
         let disk =
             found.claims.get(&launch.member).and_then(size).or_else(|| bytes(&validated.spec.storage.size));
-        build::pod(validated, launch, &self.image_of(&found.cluster), disk)
+        let values = build::Values::of(&found.cluster, &self.image.name);
+        let quota = disk.and_then(|disk| build::quota_bytes(disk, values));
+        build::pod_with_quota(validated, launch, &self.image_of(&found.cluster), quota)
     }
 
     /// Its name first: members look it up as soon as they run.

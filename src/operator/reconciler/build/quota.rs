@@ -1,0 +1,109 @@
+//! Derives a member's space quota from the size of its volume.
+//!
+//! A volume must hold the data twice: at feature level 0 for two checkpoints, and otherwise for a snapshot that is
+//! received beside the old data. The memory limit plays no part, because the server enforces it itself.
+
+use k8s_openapi::api::core::v1::Pod;
+use kvorum_api::KvorumCluster;
+
+use super::MEMBER;
+
+const GIB: f64 = (1 << 30) as f64;
+const SERVER_DEFAULT: u64 = 2 << 30;
+
+/// Where the members of a cluster keep their values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Values {
+    /// Kvorum 0.1, feature level 0, or an image whose release is not known yet.
+    InMemory,
+    OnDisk,
+}
+
+impl Values {
+    /// `default_image` is assumed to be of the operator's own release.
+    pub(crate) fn of(cluster: &KvorumCluster, default_image: &str) -> Self {
+        let spec = &cluster.spec;
+        let is_on_disk = match cluster.status.as_ref().filter(|status| status.cluster_id.is_some()) {
+            Some(status) => status.feature_level >= Some(1),
+            None => {
+                spec.feature_level != Some(0)
+                    && spec.image.as_ref().is_none_or(|image| image == default_image)
+            }
+        };
+        if is_on_disk { Values::OnDisk } else { Values::InMemory }
+    }
+}
+
+/// Returns the quota for a volume of `disk` bytes, or `None` if that is the server's default.
+pub(crate) fn quota_bytes(disk: f64, values: Values) -> Option<u64> {
+    let quota = match values {
+        Values::InMemory => base_quota(disk),
+        // The WAL and the reserve take 1 GiB. A fifth of the rest is for garbage and the file system.
+        Values::OnDisk => base_quota(disk).max(((disk - GIB) * 2.0 / 5.0) as u64),
+    };
+    (quota != SERVER_DEFAULT).then_some(quota)
+}
+
+/// Returns the quota that every operator release has set. Raising it would restart Pods on an operator upgrade.
+fn base_quota(disk: f64) -> u64 {
+    (((disk - GIB / 2.0) / 2.0).max(disk / 4.0) as u64).min(SERVER_DEFAULT)
+}
+
+/// Returns whether `pod` must restart because its volume has grown to `disk` bytes. A quota above the server's
+/// default never causes a restart; it applies when the Pod is next created.
+pub(crate) fn is_quota_outdated(pod: &Pod, extra_args: &[String], disk: f64) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let args = containers
+        .filter(|container| container.name == MEMBER)
+        .flat_map(|member| member.args.iter().flatten());
+    let current = args
+        .filter(|arg| !extra_args.contains(arg))
+        .find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse::<u64>().ok());
+    current.is_some_and(|current| current < base_quota(disk))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_values_on_disk_get_more_than_the_default() {
+        let quotas = |gib| [Values::InMemory, Values::OnDisk].map(|values| quota_bytes(gib * GIB, values));
+        assert_eq!(quotas(1.0), [Some(256 << 20); 2]);
+        assert_eq!(quotas(5.0), [None; 2]);
+        assert_eq!(quotas(21.0), [None, Some(8 << 30)]);
+    }
+
+    #[test]
+    fn only_the_expansion_of_a_small_volume_restarts_a_pod() {
+        for gib in [0.0625, 1.0, 4.0, 5.0, 21.0] {
+            for values in [Values::InMemory, Values::OnDisk] {
+                let args =
+                    quota_bytes(gib * GIB, values).map(|bytes| [format!("--quota-backend-bytes={bytes}")]);
+                let pod = from_value(json!({ "spec": { "containers": [{ "name": MEMBER, "args": args }] } }))
+                    .unwrap();
+                assert!(!is_quota_outdated(&pod, &[], gib * GIB), "{gib}");
+                assert_eq!(is_quota_outdated(&pod, &[], 100.0 * GIB), gib < 4.5, "{gib}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_unknown_or_old_release_counts_as_in_memory() {
+        let new = |spec| KvorumCluster::new("db", from_value(spec).unwrap());
+        assert_eq!(Values::of(&new(json!({})), "own"), Values::OnDisk);
+        for spec in [json!({ "image": "other" }), json!({ "featureLevel": 0 })] {
+            assert_eq!(Values::of(&new(spec), "own"), Values::InMemory);
+        }
+        for (level, values) in
+            [(None, Values::InMemory), (Some(0), Values::InMemory), (Some(1), Values::OnDisk)]
+        {
+            let mut cluster = new(json!({}));
+            let status = cluster.status.insert(Default::default());
+            (status.cluster_id, status.feature_level) = (Some("1".into()), level);
+            assert_eq!(Values::of(&cluster, "own"), values);
+        }
+    }
+}
