@@ -26,7 +26,7 @@ fn main() -> ExitCode {
     if let Err(error) = logs::init(&config.logs) {
         return refuse(&NotStarted::Invalid(error.to_string()));
     }
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+    let runtime = match server::api_runtime(config.api_threads) {
         Ok(runtime) => runtime,
         Err(error) => return refuse(&NotStarted::Invalid(error.to_string())),
     };

@@ -1,114 +1,175 @@
-//! The two exceptions to tonic's encoding of responses. A response selects one with an extension.
+//! The exceptions to tonic's encoding of responses. A response carries its own body in an extension if:
 //!
-//! - A large unary response is encoded on the blocking pool, so that it does not stall the API thread.
-//! - A watch stream is framed here. tonic keeps a stream's buffer at the size of its largest message until the
+//! - It is large. tonic would encode all of it into one buffer, on the API thread.
+//! - It is a watch or range stream. tonic keeps a stream's buffer at the size of its largest message until the
 //!   stream ends, and a member may have thousands of watch streams that stay open for days.
 
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 
-use bytes::{BufMut, BytesMut};
-use futures::{StreamExt, stream};
+use bytes::{Bytes, BytesMut};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use http_body::Frame;
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::StreamBody;
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::body::Body;
 use tonic::{Response, Status};
 
 use super::dispatch::ResponseStream;
 use super::protocol::{self, PREFIX_BYTES};
+use super::reads::{Frames, Reservation, SMALL_BYTES, send_encoded};
 use super::status;
 
 /// The size limit for a response, as in etcd.
 pub(super) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
-const LARGE_RESPONSE_BYTES: usize = 256 * 1024;
 /// Messages that are ready together are sent in batches of about this size.
 const BATCH_BYTES: usize = 16 * 1024;
 
-/// An extension must be `Clone` and `Sync`, hence the wrappers.
+/// Replaces the body of a response. An extension must be `Clone` and `Sync`, hence the wrappers.
 #[derive(Clone)]
-enum Encoding {
-    Blocking(Option<Arc<OwnedSemaphorePermit>>),
-    Framed(Arc<Mutex<Body>>),
+struct OwnBody(Arc<Mutex<Frames>>);
+
+/// A response extension with the number of key-values, from which the gateway estimates its memory.
+#[derive(Clone, Copy)]
+pub(super) struct KeyCount(pub(super) usize);
+
+/// An item of a response stream.
+pub(super) enum Outgoing<A> {
+    Message(A),
+    Encoded(Frames),
 }
 
-/// Returns a response that is encoded on the blocking pool if it is large. `permit` is held until then.
-pub(super) fn offload_if_large<A: Message>(
-    message: A,
-    permit: Option<OwnedSemaphorePermit>,
-) -> Result<Response<A>, Status> {
-    let length = check_length(message.encoded_len())?;
-    let mut response = Response::new(message);
-    if length > LARGE_RESPONSE_BYTES {
-        response.extensions_mut().insert(Encoding::Blocking(permit.map(Arc::new)));
+impl<A: Message + Default> Outgoing<A> {
+    pub(super) fn of_unary(mut response: Response<A>) -> Self {
+        take_frames(response.extensions_mut())
+            .map_or_else(|| Outgoing::Message(response.into_inner()), Outgoing::Encoded)
     }
-    Ok(response)
+
+    /// Returns the message to a caller in this process. It must not be fragmented.
+    pub(super) async fn into_message(self) -> Result<A, Status> {
+        match self {
+            Outgoing::Message(message) => Ok(message),
+            Outgoing::Encoded(frames) => {
+                let data: BytesMut = frames.try_collect().await?;
+                A::decode(data.get(PREFIX_BYTES..).unwrap_or_default())
+                    .map_err(|_| status::broken("decoding a response"))
+            }
+        }
+    }
+}
+
+/// Returns a unary response that consists of `frames`.
+pub(super) fn unary_from_frames<A: Default>(frames: Frames) -> Response<A> {
+    let mut response = Response::new(A::default());
+    response.extensions_mut().insert(OwnBody(Arc::new(Mutex::new(frames))));
+    response
+}
+
+/// Returns a response that is encoded on the blocking pool if it is large. It holds `reservation` until it is sent.
+pub(super) fn offload_if_large<A: Message + Default + 'static>(
+    message: A,
+    reservation: Option<Reservation>,
+) -> Result<Response<A>, Status> {
+    let length = message.encoded_len();
+    if length <= SMALL_BYTES {
+        return Ok(Response::new(message));
+    }
+    length_prefix(length)?;
+    let encoding = tokio::task::spawn_blocking(move || {
+        let mut data = BytesMut::new();
+        append(&mut data, message)?;
+        Ok(send_encoded(data.freeze(), reservation.unwrap_or_default()))
+    });
+    let frames = encoding.unwrap_or_else(|_| Err(status::broken("encoding the response")));
+    Ok(unary_from_frames(frames.try_flatten_stream().boxed()))
 }
 
 /// Returns a response that holds no buffer while its stream is idle.
 pub(super) fn without_idle_buffer<A: Message + 'static>(
-    response: Response<ResponseStream<A>>,
+    response: Response<ResponseStream<Outgoing<A>>>,
 ) -> Response<ResponseStream<A>> {
-    if std::env::var_os("KVORUM_TONIC_ONLY").is_some() {
-        return response;
-    }
     let (metadata, messages, mut extensions) = response.into_parts();
-    extensions.insert(Encoding::Framed(Arc::new(Mutex::new(frame_stream(messages)))));
+    extensions.insert(OwnBody(Arc::new(Mutex::new(frame_stream(messages)))));
     Response::from_parts(metadata, stream::empty().boxed(), extensions)
 }
 
-/// Applies the encoding that a response has selected.
-pub(super) async fn prepare_body(mut response: http::Response<Body>) -> http::Response<Body> {
-    match response.extensions_mut().remove() {
+/// Replaces tonic's body if the response has its own.
+pub(super) fn prepare_body(mut response: http::Response<Body>) -> http::Response<Body> {
+    match take_frames(response.extensions_mut()) {
         None => response,
-        Some(Encoding::Framed(body)) => response.map(|_| std::mem::take(&mut *body.lock())),
-        Some(Encoding::Blocking(permit)) => {
-            // tonic encodes the message when the body is first polled.
-            let body = std::mem::take(response.body_mut());
-            let encoded = tokio::task::spawn_blocking(move || {
-                let _permit = permit;
-                futures::executor::block_on(body.collect())
-            });
-            match encoded.await.unwrap_or_else(|_| Err(status::broken("encoding the response"))) {
-                Ok(body) => response.map(|_| Body::new(body)),
-                Err(status) => status.into_http(),
-            }
-        }
+        Some(frames) => response.map(|_| with_trailers(frames)),
     }
 }
 
-fn check_length(length: usize) -> Result<usize, Status> {
-    if length > RESPONSE_BYTES_MAX { Err(status::too_large(length, RESPONSE_BYTES_MAX)) } else { Ok(length) }
+fn take_frames(extensions: &mut http::Extensions) -> Option<Frames> {
+    extensions.remove().map(|OwnBody(frames)| std::mem::replace(&mut *frames.lock(), stream::empty().boxed()))
 }
 
-fn frame_stream<A: Message + 'static>(messages: ResponseStream<A>) -> Body {
-    let (mut messages, mut trailers) = (Some(messages), None);
+/// Returns the prefix of an uncompressed message, or an error if the message is too large.
+pub(super) fn length_prefix(length: usize) -> Result<[u8; PREFIX_BYTES], Status> {
+    if length > RESPONSE_BYTES_MAX {
+        return Err(status::too_large(length, RESPONSE_BYTES_MAX));
+    }
+    let mut prefix = [0; PREFIX_BYTES];
+    prefix[1..].copy_from_slice(&(length as u32).to_be_bytes());
+    Ok(prefix)
+}
+
+/// Ends the body with the first error, or with OK.
+fn with_trailers(frames: Frames) -> Body {
+    let mut frames = Some(frames);
     Body::new(StreamBody::new(stream::poll_fn(move |context| {
-        let mut batch = BytesMut::new();
-        while batch.len() < BATCH_BYTES
-            && let Some(open) = &mut messages
-        {
-            let next = match open.poll_next_unpin(context) {
-                Poll::Pending if batch.is_empty() => return Poll::Pending,
-                Poll::Pending => break,
-                Poll::Ready(next) => next.unwrap_or_else(|| Err(Status::ok(""))),
-            };
-            if let Err(status) = next.and_then(|message| append(&mut batch, &message)) {
-                (messages, trailers) = (None, Some(Frame::trailers(protocol::trailers(&status))));
+        let Some(open) = &mut frames else { return Poll::Ready(None) };
+        let frame = match ready!(open.poll_next_unpin(context)).unwrap_or_else(|| Err(Status::ok(""))) {
+            Ok(data) => Frame::data(data),
+            Err(status) => {
+                frames = None;
+                Frame::trailers(protocol::trailers(&status))
             }
-        }
-        let frame = if batch.is_empty() { trailers.take() } else { Some(Frame::data(batch.freeze())) };
-        Poll::Ready(frame.map(Ok::<_, Status>))
+        };
+        Poll::Ready(Some(Ok::<_, Status>(frame)))
     })))
 }
 
-fn append(batch: &mut BytesMut, message: &impl Message) -> Result<(), Status> {
-    let length = check_length(message.encoded_len())?;
+fn frame_stream<A: Message + 'static>(messages: ResponseStream<Outgoing<A>>) -> Frames {
+    let mut framer = Framer { messages: messages.fuse(), encoded: None };
+    stream::poll_fn(move |context| framer.poll_frame(context)).boxed()
+}
+
+struct Framer<A> {
+    messages: stream::Fuse<ResponseStream<Outgoing<A>>>,
+    /// These frames precede the remaining messages.
+    encoded: Option<Frames>,
+}
+
+impl<A: Message> Framer<A> {
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
+        let mut batch = BytesMut::new();
+        while batch.is_empty() || (batch.len() < BATCH_BYTES && self.encoded.is_none()) {
+            if let Some(frames) = &mut self.encoded {
+                match ready!(frames.poll_next_unpin(context)) {
+                    None => self.encoded = None,
+                    frame => return Poll::Ready(frame),
+                }
+            }
+            match self.messages.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(Outgoing::Message(message)))) => append(&mut batch, message)?,
+                Poll::Ready(Some(Ok(Outgoing::Encoded(frames)))) => self.encoded = Some(frames),
+                Poll::Ready(Some(Err(status))) => self.encoded = Some(stream::iter([Err(status)]).boxed()),
+                idle_or_ended if batch.is_empty() => return idle_or_ended.map(|_| None),
+                _ => break,
+            }
+        }
+        Poll::Ready(Some(Ok(batch.freeze())))
+    }
+}
+
+fn append(batch: &mut BytesMut, message: impl Message) -> Result<(), Status> {
+    let length = message.encoded_len();
+    let prefix = length_prefix(length)?;
     batch.reserve(PREFIX_BYTES + length);
-    batch.put_u8(0);
-    batch.put_u32(length as u32);
+    batch.extend_from_slice(&prefix);
     message.encode_raw(batch);
     Ok(())
 }
@@ -120,21 +181,26 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn large_responses_are_offloaded_up_to_the_limit() {
-        for (size, is_offloaded) in [(1000, false), (LARGE_RESPONSE_BYTES, true)] {
+    #[tokio::test]
+    async fn large_responses_are_offloaded_up_to_the_limit() {
+        for (size, is_offloaded) in [(1000, false), (SMALL_BYTES, true)] {
             let response = offload_if_large("x".repeat(size), None).unwrap();
-            assert_eq!(response.extensions().get::<Encoding>().is_some(), is_offloaded);
+            assert_eq!(response.extensions().get::<OwnBody>().is_some(), is_offloaded);
+            assert_eq!(Outgoing::of_unary(response).into_message().await.unwrap(), "x".repeat(size));
         }
-        assert_eq!(check_length(RESPONSE_BYTES_MAX + 1).unwrap_err().code(), Code::ResourceExhausted);
+        assert_eq!(length_prefix(RESPONSE_BYTES_MAX + 1).unwrap_err().code(), Code::ResourceExhausted);
     }
 
     #[tokio::test]
     async fn tonic_decodes_a_framed_stream_and_its_status() {
-        let sent = [0, 10, BATCH_BYTES, 3].map(|size| "x".repeat(size));
+        let sent = [0, 10, BATCH_BYTES, 3, SMALL_BYTES, 5].map(|size| "x".repeat(size));
         for error in [None, Some(status::no_leader())] {
-            let messages = sent.clone().map(Ok).into_iter().chain(error.clone().map(Err));
-            let body = frame_stream(stream::iter(messages).boxed());
+            let messages = sent
+                .clone()
+                .map(|text| offload_if_large(text, None).map(Outgoing::of_unary))
+                .into_iter()
+                .chain(error.clone().map(Err));
+            let body = with_trailers(frame_stream(stream::iter(messages).boxed()));
             let mut received = Streaming::<String>::new_response(
                 ProstDecoder::default(),
                 body,

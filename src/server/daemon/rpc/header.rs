@@ -25,7 +25,7 @@ impl Headers {
             cluster_id: self.cluster.0,
             member_id: self.me.0,
             revision: revision.0,
-            raft_term: self.handle.status().term.0,
+            raft_term: self.handle.term().0,
         })
     }
 

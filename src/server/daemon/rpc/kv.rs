@@ -1,9 +1,8 @@
 //! The KV service: reads, writes, transactions, compaction.
 //!
-//! A write checks the quota and is proposed. A read waits for a read index unless it is serializable. A read that
-//! may be large runs on the blocking pool, so that it does not delay other requests.
+//! A write checks the quota and is proposed. A read waits for a read index unless it is serializable.
+//! It runs on the API thread only if it is short and its values are cached; see `reads` for the other case.
 
-use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,25 +10,20 @@ use futures::{Stream, StreamExt, stream};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::{Command, Outcome};
-use kvorum_state::mvcc::{self, KeyRange, Op, RangeOp, RangeResult, Store, TxnOp, TxnResult};
+use kvorum_state::mvcc::{
+    self, Entry, Op, OpResult, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
+};
 use kvorum_telemetry::metrics::Metrics;
-use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Response, Status};
 
 use super::consensus::{Consensus, wrong_outcome};
 use super::dispatch::Call;
-use super::encoding::offload_if_large;
+use super::encoding::{KeyCount, Outgoing, offload_if_large, unary_from_frames};
 use super::header::Headers;
 use super::quota::{self, Quota};
+use super::range_stream::Cursor;
+use super::reads::{Frames, LazyMessage, Plan, Reads, Reservation, SMALL_BYTES};
 use super::{answer, parse, status};
-
-/// So few keys are read in place, which takes a tenth of a millisecond at most, ...
-const KEYS_READ_IN_PLACE: usize = 500;
-/// ... unless they may be large.
-const BYTES_READ_IN_PLACE: u64 = 4 << 20;
-/// Keys in the first message of a RangeStream, as in etcd.
-const FIRST_CHUNK_KEYS: i64 = 10;
 
 pub(super) struct Kv {
     headers: Headers,
@@ -39,8 +33,7 @@ pub(super) struct Kv {
     metrics: Metrics,
     txn_ops_max: usize,
     request_bytes_max: usize,
-    /// Large reads at a time: more would only share the processors.
-    large_reads: Arc<Semaphore>,
+    reads: Arc<Reads>,
 }
 
 impl Kv {
@@ -48,14 +41,13 @@ impl Kv {
         headers: Headers,
         quota: Quota,
         consensus: Consensus,
+        reads: Arc<Reads>,
         txn_ops_max: usize,
         request_bytes_max: usize,
     ) -> Self {
         let metrics = consensus.metrics.clone();
         let store = headers.state.store().clone();
-        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let large_reads = Arc::new(Semaphore::new(processors));
-        Kv { headers, consensus, store, quota, metrics, txn_ops_max, request_bytes_max, large_reads }
+        Kv { headers, consensus, store, quota, metrics, txn_ops_max, request_bytes_max, reads }
     }
 
     pub(super) async fn range(
@@ -66,38 +58,56 @@ impl Kv {
         if !op.serializable {
             self.consensus.read_index().await?;
         }
-        if !self.may_be_large(&op.range) {
-            let result = self.read(&op, Store::range)?;
+        let started = Instant::now();
+        let planned = self.try_plan(&op, true, started)?;
+        if let Some(result) =
+            planned.as_ref().filter(|planned| is_small(planned)).and_then(PlannedRange::load_cached)
+        {
+            self.record_range(true, started);
             return Ok(answer::range(self.headers.at(result.revision), result).into());
         }
-        let this = self.clone();
-        self.run_large_read(move |permit| {
-            let result = this.read(&op, Store::range)?;
-            offload_if_large(answer::range(this.headers.at(result.revision), result), Some(permit))
-        })
-        .await
+        let sending = self.send_range(op, true, planned, started, |kv, planned| {
+            let keys = planned.entries.len();
+            Ok((vec![LazyMessage::range(kv.headers.at(planned.revision), planned, false)?], keys))
+        });
+        let (frames, keys) = Box::pin(sending).await?;
+        Ok(with_key_count(unary_from_frames(frames), keys))
     }
 
     pub(super) async fn range_stream(
         self: Arc<Self>,
         call: Call<pb::RangeRequest>,
-    ) -> Result<impl Stream<Item = Result<pb::RangeStreamResponse, Status>>, Status> {
+    ) -> Result<impl Stream<Item = Result<Outgoing<pb::RangeStreamResponse>, Status>>, Status> {
         let op = parse::range(call.message).map_err(status::of_invalid)?;
         parse::range_is_streamable(&op).map_err(Status::unimplemented)?;
         if !op.serializable {
             self.consensus.read_index().await?;
         }
-        let mut chunks = stream::try_unfold(Chunks::new(self, op), Chunks::next).boxed();
+        let mut chunks = stream::try_unfold(Some(Cursor::new(op)), move |cursor| {
+            let this = self.clone();
+            async move {
+                let Some(cursor) = cursor else { return Ok(None) };
+                let (frames, next) = this.send_chunk(cursor).await?;
+                Ok(Some((Outgoing::Encoded(frames), next)))
+            }
+        })
+        .boxed();
         // The first chunk fixes the revision, so it must be read before the dispatcher's second access check.
         let first = chunks.next().await;
         Ok(stream::iter(first).chain(chunks))
     }
 
-    pub(super) async fn put(self: Arc<Self>, call: Call<pb::PutRequest>) -> Result<pb::PutResponse, Status> {
+    pub(super) async fn put(
+        self: Arc<Self>,
+        call: Call<pb::PutRequest>,
+    ) -> Result<Response<pb::PutResponse>, Status> {
         self.quota.admit(quota::cost_of_put(&call.message)).await?;
         let op = parse::put(call.message).map_err(status::of_invalid)?;
+        let reservation = if op.prev_kv { Some(self.admit(Op::Put(op.clone())).await?) } else { None };
         match self.consensus.propose(&call.caller, Command::Put(op)).await? {
-            Outcome::Put(result) => Ok(answer::put(self.headers.at(result.revision), result)),
+            Outcome::Put(result) => {
+                offload_if_large(answer::put(self.headers.at(result.revision), result), reservation)
+            }
             _ => Err(wrong_outcome("put")),
         }
     }
@@ -107,9 +117,12 @@ impl Kv {
         call: Call<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let op = parse::delete_range(call.message).map_err(status::of_invalid)?;
+        let reservation = if op.prev_kv { Some(self.admit(Op::Delete(op.clone())).await?) } else { None };
         match self.consensus.propose(&call.caller, Command::DeleteRange(op)).await? {
             Outcome::DeleteRange(result) => {
-                offload_if_large(answer::delete_range(self.headers.at(result.revision), result), None)
+                let keys = result.prev_kvs.len();
+                let message = answer::delete_range(self.headers.at(result.revision), result);
+                Ok(with_key_count(offload_if_large(message, reservation)?, keys))
             }
             _ => Err(wrong_outcome("delete range")),
         }
@@ -122,32 +135,30 @@ impl Kv {
         self.quota.admit(quota::cost_of_txn(&call.message)).await?;
         let is_read_only = parse::txn_is_read_only(&call.message);
         let op = parse::txn(call.message, self.txn_ops_max).map_err(status::of_invalid)?;
-        let result = if is_read_only {
+        let (result, reservation) = if is_read_only {
             self.read_txn(op).await?
         } else {
+            let reservation = self.reads.admit(&op).await?;
             match self.consensus.propose(&call.caller, Command::Txn(op)).await? {
-                Outcome::Txn(result) => result,
+                Outcome::Txn(result) => (result, reservation),
                 _ => return Err(wrong_outcome("txn")),
             }
         };
-        offload_if_large(answer::txn(self.headers.at(result.revision), result), None)
+        let keys = result.results.iter().map(count_keys).sum();
+        let message = answer::txn(self.headers.at(result.revision), result);
+        Ok(with_key_count(offload_if_large(message, Some(reservation))?, keys))
     }
 
-    async fn read_txn(self: &Arc<Self>, op: TxnOp) -> Result<TxnResult, Status> {
+    async fn read_txn(&self, op: TxnOp) -> Result<(TxnResult, Reservation), Status> {
         if !parse::txn_is_serializable(&op) {
             self.consensus.read_index().await?;
         }
-        let ranges = op.success.iter().chain(&op.failure).filter_map(|op| match op {
-            Op::Range(range) => Some(&range.range),
-            Op::Put(_) | Op::Delete(_) | Op::Txn(_) => None,
-        });
-        self.metrics.mvcc.range.inc_by(ranges.clone().count() as u64);
-        let mut ranges = ranges.chain(op.compares.iter().map(|compare| &compare.range));
-        if !ranges.any(|range| self.may_be_large(range)) {
-            return self.store.read_txn(&op).map_err(status::of_store);
+        self.metrics.mvcc.range.inc_by((op.success.len() + op.failure.len()) as u64);
+        if let Some(result) = self.store.try_read_txn(&op) {
+            return Ok((result.map_err(status::of_store)?, Reservation::default()));
         }
-        let this = self.clone();
-        self.run_large_read(move |_permit| this.store.read_txn(&op).map_err(status::of_store)).await
+        let (reservation, store) = (self.reads.admit(&op).await?, self.store.clone());
+        self.reads.load(move || Ok((store.read_txn(&op).map_err(status::of_store)?, reservation))).await
     }
 
     pub(super) async fn compact(
@@ -165,120 +176,91 @@ impl Kv {
         Ok(pb::CompactionResponse { header: self.headers.now() })
     }
 
-    /// `range` is [`Store::range`] or [`Store::range_piece`].
-    fn read(
+    async fn admit(&self, op: Op) -> Result<Reservation, Status> {
+        self.reads.admit(&TxnOp { success: vec![op], ..TxnOp::default() }).await
+    }
+
+    /// Returns the frames of a RangeStream's next message, and the cursor for the one after it.
+    async fn send_chunk(self: Arc<Self>, cursor: Cursor) -> Result<(Frames, Option<Cursor>), Status> {
+        // The dispatcher can interrupt a stream only while it is pending.
+        tokio::task::yield_now().await;
+        let (op, counts_all, started) = (cursor.op.clone(), cursor.counts_all(), Instant::now());
+        let planned = self.try_plan(&op, counts_all, started)?;
+        let sending = self.send_range(op, counts_all, planned, started, move |kv, mut planned| {
+            let next = cursor.advance(&mut planned, kv.request_bytes_max);
+            let header = if next.is_none() { kv.headers.at(planned.revision) } else { None };
+            Ok((vec![LazyMessage::range(header, planned, true)?], next))
+        });
+        sending.await
+    }
+
+    /// Returns `None` if the range is too long to plan on an API thread.
+    fn try_plan(
         &self,
         op: &RangeOp,
-        range: fn(&Store, &RangeOp) -> Result<RangeResult, mvcc::Error>,
-    ) -> Result<RangeResult, Status> {
-        let begun = Instant::now();
-        let result = range(&self.store, op);
-        let took = begun.elapsed();
-        self.metrics.mvcc.ranged(result.is_ok(), took);
-        self.metrics.server.worked("read-only range", took);
-        result.map_err(status::of_store)
+        counts_all: bool,
+        started: Instant,
+    ) -> Result<Option<PlannedRange>, Status> {
+        self.store.try_plan_range(op, counts_all).transpose().map_err(|error| self.fail_range(error, started))
     }
 
-    fn may_be_large(&self, range: &KeyRange) -> bool {
-        let store = &self.store;
-        !matches!(range, KeyRange::One(_))
-            && (store.size_in_use_in_bytes() > BYTES_READ_IN_PLACE
-                || store.looks_at_more(range, KEYS_READ_IN_PLACE))
-    }
-
-    /// Runs a read on the blocking pool. The next large read may start when `read` drops its permit.
-    async fn run_large_read<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(OwnedSemaphorePermit) -> Result<T, Status> + Send + 'static,
-    ) -> Result<T, Status> {
-        let permit = self.large_reads.clone().acquire_owned().await.map_err(|_| status::stopped())?;
-        let result = tokio::task::spawn_blocking(move || read(permit)).await;
-        result.unwrap_or_else(|_| Err(status::broken("reading the range")))
-    }
-}
-
-/// A range that is read and sent piece by piece, all of it at the first piece's revision.
-struct Chunks {
-    kv: Arc<Kv>,
-    /// What is left to read; None when all is sent.
-    rest: Option<RangeOp>,
-    /// Keys that were sent, and that may still be sent.
-    sent: i64,
-    left: i64,
-    /// The store's revision when the stream began.
-    begun: Option<Revision>,
-}
-
-impl Chunks {
-    fn new(kv: Arc<Kv>, mut op: RangeOp) -> Self {
-        let left = if op.limit > 0 { op.limit } else { i64::MAX };
-        // A chunk resumes after the last key sent, so a range that is not in key order goes in one message.
-        op.sort = op.sort.filter(|sort| sort.target != mvcc::SortTarget::Key);
-        op.limit = if op.sort.is_some() { left } else { FIRST_CHUNK_KEYS.min(left) };
-        Chunks { kv, rest: Some(op), sent: 0, left, begun: None }
-    }
-
-    async fn next(mut self) -> Result<Option<(pb::RangeStreamResponse, Self)>, Status> {
-        let Some(op) = self.rest.take() else { return Ok(None) };
-        let kv = self.kv.clone();
-        // Only where the client's limit cuts are there keys to be counted that are never sent.
-        let range = if op.limit == self.left { Store::range } else { Store::range_piece };
-        let (op, result) = if kv.may_be_large(&op.range) {
-            let this = kv.clone();
-            kv.run_large_read(move |_permit| this.read(&op, range).map(|result| (op, result))).await?
+    /// Sends the message that `build` makes of a range. Plans it on the blocking pool unless it is `planned`.
+    async fn send_range<T: Send + 'static>(
+        self: Arc<Self>,
+        op: RangeOp,
+        counts_all: bool,
+        planned: Option<PlannedRange>,
+        started: Instant,
+        build: impl Fn(&Self, PlannedRange) -> Result<Plan<T>, Status> + Send + Sync + 'static,
+    ) -> Result<(Frames, T), Status> {
+        let sending = if let Some(planned) = planned {
+            let (messages, found) = build(&self, planned)?;
+            (self.reads.send(messages), found)
         } else {
-            let result = kv.read(&op, range)?;
-            (op, result)
+            let reservation = match op.sort {
+                Some(sort) if sort.target == SortTarget::Value => self.admit(Op::Range(op.clone())).await?,
+                _ => Reservation::default(),
+            };
+            let (this, plan) =
+                (self.clone(), if counts_all { Store::plan_range } else { Store::plan_range_piece });
+            let search = move || {
+                build(&this, plan(&this.store, &op).map_err(|error| this.fail_range(error, started))?)
+            };
+            self.reads.clone().search_and_send(reservation, search).await?
         };
-        let message = self.advance(op, result);
-        Ok(Some((pb::RangeStreamResponse { range_response: Some(message) }, self)))
+        self.record_range(true, started);
+        Ok(sending)
     }
 
-    fn advance(&mut self, mut op: RangeOp, result: RangeResult) -> pb::RangeResponse {
-        let revision = *self.begun.get_or_insert(result.revision);
-        let count = self.sent + result.count;
-        self.sent += result.kvs.len() as i64;
-        self.left -= result.kvs.len() as i64;
-        let is_last = !result.more || self.left == 0 || op.count_only;
-        let last_key = result.kvs.last().map(|kv| kv.key.clone());
-        let mut message = answer::range(None, result);
-        message.count = 0;
-        if let (false, Some(last_key)) = (is_last, last_key) {
-            message.more = false;
-            op.limit = chunk_limit(op.limit, message.encoded_len(), self.kv.request_bytes_max).min(self.left);
-            op.range = after(op.range, &last_key);
-            if op.revision <= Revision(0) {
-                op.revision = revision;
-            }
-            self.rest = Some(op);
-        } else {
-            message.header = self.kv.headers.at(revision);
-            message.count = count;
-        }
-        message
+    fn fail_range(&self, error: mvcc::Error, started: Instant) -> Status {
+        self.record_range(false, started);
+        status::of_store(error)
+    }
+
+    fn record_range(&self, is_ok: bool, started: Instant) {
+        let took = started.elapsed();
+        self.metrics.mvcc.ranged(is_ok, took);
+        self.metrics.server.worked("read-only range", took);
     }
 }
 
-/// Keeps a message within half to double the size that one request may have.
-fn chunk_limit(limit: i64, bytes: usize, target_bytes: usize) -> i64 {
-    let limit = if bytes < target_bytes / 2 {
-        limit.saturating_mul(2)
-    } else if bytes > target_bytes.saturating_mul(2) {
-        limit / 2
-    } else {
-        limit
-    };
-    limit.max(1)
+/// Returns whether a range can be encoded in one go.
+fn is_small(planned: &PlannedRange) -> bool {
+    planned.entries.iter().map(Entry::stored_len).try_fold(SMALL_BYTES, usize::checked_sub).is_some()
 }
 
-/// The part of `range` behind `key`.
-fn after(range: KeyRange, key: &[u8]) -> KeyRange {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    match range {
-        KeyRange::One(_) => KeyRange::Span(next.clone().into(), next.into()),
-        KeyRange::Span(_, end) => KeyRange::Span(next.into(), end),
-        KeyRange::From(_) => KeyRange::From(next.into()),
+fn count_keys(result: &OpResult) -> usize {
+    match result {
+        OpResult::Range(result) => result.kvs.len(),
+        OpResult::Put(result) => usize::from(result.prev_kv.is_some()),
+        OpResult::Delete(result) => result.prev_kvs.len(),
+        OpResult::Txn(result) => result.results.iter().map(count_keys).sum(),
     }
+}
+
+fn with_key_count<A>(mut response: Response<A>, keys: usize) -> Response<A> {
+    if keys > 1 {
+        response.extensions_mut().insert(KeyCount(keys));
+    }
+    response
 }

@@ -43,7 +43,7 @@ macro_rules! service {
         $handlers:ident: $module:ident::{$service:ident, $server:ident};
         $(Unary $unary_name:literal $unary:ident($unary_in:ty) -> $unary_out:ty, $unary_kind:ident;)*
         $(ServerStream $stream_name:literal $stream:ident($stream_in:ty)
-            -> $stream_type:ident<$stream_out:ty>, $stream_kind:ident;)*
+            -> $stream_type:ident<$stream_out:ty>, $stream_kind:ident $(, encoded $stream_encoding:ident)?;)*
         $(BidiStream $bidi_name:literal $bidi:ident($bidi_in:ty)
             -> $bidi_type:ident<$bidi_out:ty> $(, encoded $encoding:ident)?;)*
     ) => {
@@ -63,6 +63,7 @@ macro_rules! service {
             ) -> Result<Response<Self::$stream_type>, Status> {
                 let handler = |call| self.handlers.clone().$stream(call);
                 self.dispatcher.server_stream($stream_kind(request.get_ref()), request, handler).await
+                    $(.map($stream_encoding))?
             })*
 
             $(async fn $bidi(
@@ -96,7 +97,7 @@ service! {
     Unary "Txn" txn(pb::TxnRequest) -> pb::TxnResponse, txn_kind;
     Unary "Compact" compact(pb::CompactionRequest) -> pb::CompactionResponse, action;
     ServerStream "RangeStream" range_stream(pb::RangeRequest)
-        -> RangeStreamStream<pb::RangeStreamResponse>, read;
+        -> RangeStreamStream<pb::RangeStreamResponse>, read, encoded without_idle_buffer;
 }
 
 service! {

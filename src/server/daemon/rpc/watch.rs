@@ -3,36 +3,45 @@
 //! A reader task takes requests as they come, whether or not the client takes its answers, up to the bound
 //! that [`Requests::poll_ready`] sets; the answers are pulled by the connection.
 
-use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::future::BoxFuture;
+use futures::{FutureExt, Stream, StreamExt};
 use kvorum_core::clock::{Clock, Sleep};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_state::mvcc::Store;
+use kvorum_state::mvcc::{self, Entry};
 use kvorum_state::watch::{
-    self, CatchUp, CaughtUp, CloseReason, Hub, Message, Next, Refused, Requests, WatchId,
+    self, CatchUp, CaughtUp, CloseReason, Hub, Message, Next, PlannedEvent, PlannedEvents, Refused, Requests,
+    Resume, WatchId,
 };
 use prometheus::IntCounter;
-use prost::Message as _;
 use rand::Rng;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::AbortHandle;
 use tonic::Status;
 
 use super::dispatch::{Call, MessageError, RequestStream};
+use super::encoding::Outgoing;
 use super::header::Headers;
+use super::reads::{
+    FRAME_BYTES, Frames, LazyMessage, Plan, Reads, Reservation, SMALL_BYTES, event_len, in_task,
+};
 use super::{answer, parse, status};
 
 /// The shortest interval between two progress messages of a watcher.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+type Item = Result<Outgoing<pb::WatchResponse>, Status>;
+/// Yields the frames to send, the number of events in them, and how the watcher continues.
+type LongSearch = BoxFuture<'static, Result<(Frames, (usize, Resume)), Status>>;
+
 pub(super) struct Watch {
     pub(super) headers: Headers,
     pub(super) hub: Hub,
+    pub(super) reads: Arc<Reads>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) progress_interval: Duration,
     /// Largest message of a client, and of a fragment to it.
@@ -48,29 +57,104 @@ impl Watch {
     }
 
     /// Opens a stream with a single watcher.
-    pub(super) fn watch_one(&self, call: Call<pb::WatchCreateRequest>) -> Responses {
+    pub(super) fn watch_one(self: &Arc<Self>, call: Call<pb::WatchCreateRequest>) -> Responses {
         let responses = self.open();
         responses.requests.create(parse::watch_create(call.message));
         responses
     }
 
-    fn open(&self) -> Responses {
+    fn open(self: &Arc<Self>) -> Responses {
         let stream = self.hub.stream();
-        let requests = stream.requests();
+        let ticks = Ticks::new(self.clock.clone(), self.progress_interval);
         Responses {
+            watch: self.clone(),
             reader: None,
-            headers: self.headers.clone(),
-            store: self.headers.state.store().clone(),
-            requests,
+            requests: stream.requests(),
             stream,
-            ready: VecDeque::new(),
-            long: None,
-            waiting: VecDeque::new(),
-            ticks: Ticks::new(self.clock.clone(), self.progress_interval),
-            fragment_bytes: self.message_bytes_max,
-            sent_events: self.sent_events.clone(),
+            search: None,
+            ticks,
             ended: false,
         }
+    }
+
+    /// Returns the response to a message, or the status that ends the stream.
+    fn respond(&self, message: Message) -> Item {
+        Ok(Outgoing::Message(match message {
+            Message::Created { id, revision } => {
+                pb::WatchResponse { created: true, ..self.response(id, revision) }
+            }
+            Message::Refused { reason, revision } => pb::WatchResponse {
+                created: true,
+                canceled: true,
+                cancel_reason: reason.to_string(),
+                ..self.response(WatchId::NONE, revision)
+            },
+            Message::Canceled { id, revision } => {
+                pb::WatchResponse { canceled: true, ..self.response(id, revision) }
+            }
+            Message::Compacted { id, compacted } => pb::WatchResponse {
+                canceled: true,
+                compact_revision: compacted.0,
+                ..self.response(id, Revision(0))
+            },
+            Message::Progress { id, revision } => self.response(id, revision),
+            // Events that are large enough for fragments take the path through `plan`.
+            Message::Events { id, revision, events, .. } => {
+                self.sent_events.inc_by(events.len() as u64);
+                let events = events.into_iter().map(|told| answer::event(told.event, told.prev_kv)).collect();
+                pb::WatchResponse { events, ..self.response(id, revision) }
+            }
+            Message::Closed(reason) => {
+                return Err(match reason {
+                    CloseReason::NoLeader => status::no_leader(),
+                    CloseReason::Stopped => status::stopped(),
+                    CloseReason::Unreadable => Status::internal("grpc: error unmarshalling request"),
+                    CloseReason::Storage => status::of_store(mvcc::Error::Storage),
+                });
+            }
+        }))
+    }
+
+    /// Returns the response to a short search, if it has events.
+    fn respond_planned(&self, planned: PlannedEvents) -> Option<Item> {
+        planned.events.first()?;
+        if planned.events.iter().map(event_len).try_fold(FRAME_BYTES, usize::checked_sub).is_some()
+            && let Ok(events) =
+                PlannedEvent::load(&planned.events, |entries| Entry::load_cached(entries).ok_or(()))
+        {
+            let PlannedEvents { id, revision, fragment, .. } = planned;
+            return Some(self.respond(Message::Events { id, revision, events, fragment }));
+        }
+        Some(
+            self.plan(planned)
+                .map(|(messages, events)| self.respond_encoded(self.reads.send(messages), events)),
+        )
+    }
+
+    fn respond_encoded(&self, frames: Frames, events: usize) -> Outgoing<pb::WatchResponse> {
+        self.sent_events.inc_by(events as u64);
+        Outgoing::Encoded(frames)
+    }
+
+    /// Returns the messages for the events, and the number of events.
+    fn plan(
+        &self,
+        PlannedEvents { id, revision, events, fragment }: PlannedEvents,
+    ) -> Result<Plan<usize>, Status> {
+        let (count, bytes_max) = (events.len(), if fragment { self.message_bytes_max } else { usize::MAX });
+        Ok((LazyMessage::events(self.response(id, revision), events, bytes_max)?, count))
+    }
+
+    fn start_long_search(self: Arc<Self>, catch_up: CatchUp) -> LongSearch {
+        let search = self.reads.clone().search_and_send(Reservation::default(), move || {
+            let CaughtUp { planned, resume } = catch_up.plan(self.headers.state.store());
+            self.plan(planned).map(|(messages, events)| (messages, (events, resume)))
+        });
+        in_task(search).boxed()
+    }
+
+    fn response(&self, id: WatchId, revision: Revision) -> pb::WatchResponse {
+        pb::WatchResponse { header: self.headers.at(revision), watch_id: id.0, ..Default::default() }
     }
 }
 
@@ -135,18 +219,13 @@ impl Ticks {
 
 /// The responses of one stream. Dropping it cancels the watchers.
 pub(super) struct Responses {
+    watch: Arc<Watch>,
     reader: Option<AbortHandle>,
-    headers: Headers,
-    store: Store,
     requests: Requests,
     stream: watch::Stream,
-    ready: VecDeque<pb::WatchResponse>,
-    /// A long read of history, on a thread of its own, and those that wait for it to end.
-    long: Option<JoinHandle<CaughtUp>>,
-    waiting: VecDeque<CatchUp>,
+    /// The stream's other messages wait for it, which keeps them in order.
+    search: Option<LongSearch>,
     ticks: Ticks,
-    fragment_bytes: usize,
-    sent_events: IntCounter,
     ended: bool,
 }
 
@@ -159,139 +238,51 @@ impl Drop for Responses {
 }
 
 impl Stream for Responses {
-    type Item = Result<pb::WatchResponse, Status>;
+    type Item = Item;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(response) = self.ready.pop_front() {
-                return Poll::Ready(Some(Ok(response)));
-            }
-            if self.ended {
-                return Poll::Ready(None);
-            }
-            while self.ticks.poll(context).is_ready() {
-                self.requests.tick();
-            }
-            let message = match self.poll_long(context) {
-                Some(message) => message,
-                None => match self.stream.poll_take(context) {
-                    Poll::Pending => return Poll::Pending,
-                    Poll::Ready(Next::Nothing) => continue,
-                    Poll::Ready(Next::Message(message)) => message,
-                    Poll::Ready(Next::CatchUp(catch_up)) => match self.catch_up(catch_up) {
-                        Some(message) => message,
-                        None => continue,
-                    },
-                },
-            };
-            if let Some(status) = self.answer(message) {
-                self.ended = true;
-                return Poll::Ready(Some(Err(status)));
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Item>> {
+        while !self.ended {
+            if let Some(item) = ready!(self.poll_step(context)) {
+                self.ended = item.is_err();
+                return Poll::Ready(Some(item));
             }
         }
+        Poll::Ready(None)
     }
 }
 
 impl Responses {
-    fn catch_up(&mut self, catch_up: CatchUp) -> Option<Message> {
-        if catch_up.is_short(&self.store) {
-            let done = catch_up.run(&self.store);
-            return self.stream.caught_up(done);
+    /// Returns `None` after a step that has nothing to send.
+    fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<Option<Item>> {
+        if let Some(search) = &mut self.search {
+            let result = ready!(search.poll_unpin(context));
+            self.search = None;
+            let (frames, (events, resume)) = result?;
+            return Poll::Ready(match self.stream.resume(resume) {
+                Some(failure) => Some(self.watch.respond(failure)),
+                None => (events > 0).then(|| Ok(self.watch.respond_encoded(frames, events))),
+            });
         }
-        self.waiting.push_back(catch_up);
-        None
+        while self.ticks.poll(context).is_ready() {
+            self.requests.tick();
+        }
+        Poll::Ready(match ready!(self.stream.poll_unloaded(context)) {
+            Next::Nothing => None,
+            Next::Message(message) => Some(self.watch.respond(message)),
+            Next::CatchUp(catch_up) => self.catch_up(catch_up),
+        })
     }
 
-    /// Brings the long reads of history forward; answers what one of them brought.
-    fn poll_long(&mut self, context: &mut Context<'_>) -> Option<Message> {
-        loop {
-            if self.long.is_none() {
-                let (catch_up, store) = (self.waiting.pop_front()?, self.store.clone());
-                self.long = Some(tokio::task::spawn_blocking(move || catch_up.run(&store)));
-            }
-            let Poll::Ready(done) = Pin::new(self.long.as_mut()?).poll(context) else { return None };
-            self.long = None;
-            match done {
-                Ok(done) => {
-                    if let Some(message) = self.stream.caught_up(done) {
-                        return Some(message);
-                    }
-                }
-                Err(_) => return Some(Message::Closed(CloseReason::Stopped)),
-            }
-        }
-    }
-
-    /// Makes the responses to a message; the status with which the stream ends, if it is the last.
-    fn answer(&mut self, message: Message) -> Option<Status> {
-        let response = match message {
-            Message::Created { id, revision } => {
-                pb::WatchResponse { created: true, ..self.response(id, revision) }
-            }
-            Message::Refused { reason, revision } => pb::WatchResponse {
-                created: true,
-                canceled: true,
-                cancel_reason: reason.to_string(),
-                ..self.response(WatchId::NONE, revision)
-            },
-            Message::Canceled { id, revision } => {
-                pb::WatchResponse { canceled: true, ..self.response(id, revision) }
-            }
-            Message::Compacted { id, compacted } => pb::WatchResponse {
-                canceled: true,
-                compact_revision: compacted.0,
-                ..self.response(id, Revision(0))
-            },
-            Message::Progress { id, revision } => self.response(id, revision),
-            Message::Events { id, revision, events, fragment } => {
-                self.sent_events.inc_by(events.len() as u64);
-                let events = events.into_iter().map(|told| answer::event(told.event, told.prev_kv)).collect();
-                let response = pb::WatchResponse { events, ..self.response(id, revision) };
-                if fragment {
-                    self.ready.extend(fragments(response, self.fragment_bytes));
-                    return None;
-                }
-                response
-            }
-            Message::Closed(reason) => {
-                return Some(match reason {
-                    CloseReason::NoLeader => status::no_leader(),
-                    CloseReason::Stopped => status::stopped(),
-                    CloseReason::Unreadable => Status::internal("grpc: error unmarshalling request"),
-                });
-            }
+    fn catch_up(&mut self, catch_up: CatchUp) -> Option<Item> {
+        let store = self.watch.headers.state.store();
+        let done = catch_up.is_short(store).then(|| catch_up.plan(store));
+        let Some(done) = done.filter(|done| size_of_val(&done.planned.events[..]) <= SMALL_BYTES) else {
+            self.search = Some(self.watch.clone().start_long_search(catch_up));
+            return None;
         };
-        self.ready.push_back(response);
-        None
-    }
-
-    fn response(&self, id: WatchId, revision: Revision) -> pb::WatchResponse {
-        pb::WatchResponse { header: self.headers.at(revision), watch_id: id.0, ..Default::default() }
-    }
-}
-
-/// Parts of at least one event that stay below `bytes_max` if they can; all but the last say so.
-fn fragments(response: pb::WatchResponse, bytes_max: usize) -> Vec<pb::WatchResponse> {
-    if response.encoded_len() < bytes_max || response.events.len() < 2 {
-        return vec![response];
-    }
-    let pb::WatchResponse { events, .. } = response;
-    let empty = pb::WatchResponse { fragment: true, events: Vec::new(), ..response };
-    let empty_bytes = empty.encoded_len();
-    let mut parts = vec![empty.clone()];
-    let mut bytes = empty_bytes;
-    for event in events {
-        let length = event.encoded_len();
-        let with_tag = 1 + prost::length_delimiter_len(length) + length;
-        let part = parts.last_mut().expect("there is always a part");
-        if !part.events.is_empty() && bytes + with_tag >= bytes_max {
-            parts.push(pb::WatchResponse { events: vec![event], ..empty.clone() });
-            bytes = empty_bytes + with_tag;
-        } else {
-            part.events.push(event);
-            bytes += with_tag;
+        match self.stream.resume(done.resume) {
+            Some(failure) => Some(self.watch.respond(failure)),
+            None => self.watch.respond_planned(done.planned),
         }
     }
-    parts.last_mut().expect("there is always a part").fragment = false;
-    parts
 }

@@ -1,4 +1,4 @@
-//! Whether a write or a read will take long, told before it begins and at little cost.
+//! Whether a write will take long, told before it begins and at little cost.
 
 use super::op::{CompareTarget, DeleteOp, KeyRange, Op, PutOp, TxnOp};
 use super::store::Store;
@@ -43,12 +43,6 @@ impl Store {
     /// The same for a transaction, whatever its compares choose.
     pub(crate) fn is_long_txn(&self, op: &TxnOp) -> bool {
         self.left_after_txn(op, SOON_DONE_KEYS).is_none()
-    }
-
-    /// Whether a read looks at more keys than these, deleted ones included as long as they are not compacted.
-    #[doc(hidden)]
-    pub fn looks_at_more(&self, range: &KeyRange, keys: usize) -> bool {
-        self.left_after_range(range, keys).is_none()
     }
 
     /// How many of `keys` are left when these were looked at; None when there are more.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::block::{Block, ValueRef};
 use super::log::{fields, parse};
-use super::op::KeyValue;
+use super::op::{Event, EventKind, KeyValue};
 use super::record::{Fields, Record};
 use super::store::Error;
 
@@ -19,6 +19,12 @@ use super::store::Error;
 pub struct Entry {
     pub(super) block: Arc<Block>,
     pub(super) offset: usize,
+}
+
+impl std::fmt::Debug for Entry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.head().fmt(f)
+    }
 }
 
 impl Entry {
@@ -37,6 +43,23 @@ impl Entry {
 
     pub fn value_len(&self) -> usize {
         ValueRef::of(&self.record()).range().len()
+    }
+
+    pub(super) fn head_len(&self) -> usize {
+        self.record().len
+    }
+
+    /// Returns the size of the record with its value, which is slightly more than its size in a response.
+    pub fn stored_len(&self) -> usize {
+        let record = self.record();
+        record.len + ValueRef::of(&record).range().len()
+    }
+
+    /// Returns the event that wrote this entry, without its value.
+    pub(crate) fn event_head(&self) -> Event {
+        let record = self.record();
+        let kind = if record.tombstone { EventKind::Delete } else { EventKind::Put };
+        Event { kind, kv: KeyValue { mod_revision: record.stamp.main, ..self.head() } }
     }
 
     /// Reads the entries with their values. May wait for the disk.

@@ -15,8 +15,6 @@ pub type History = (Vec<(Revision, Vec<Event>)>, Revision);
 /// Bounds one call to some milliseconds on the caller's thread, unless a single revision is larger.
 /// The lock is held only to take hold of each chunk.
 const CHUNKS_PER_CALL: usize = if cfg!(test) { 2 } else { 32 };
-/// A call also ends after the revision that brings its records to this size.
-const BYTES_PER_CALL: usize = 1 << 20;
 
 impl Store {
     /// The changes of the keys in `range` from revision `from` on, of at most `limit_revisions` (1 or more) revisions
@@ -35,13 +33,14 @@ impl Store {
         Ok((found.into_iter().map(events).collect(), next))
     }
 
-    fn find_events(
+    /// Like [`Store::events`], but leaves the values unread.
+    pub(crate) fn find_events(
         &self,
         range: &KeyRange,
         from: Revision,
         limit: usize,
     ) -> Result<(Changes, Revision), Error> {
-        let mut walk = Walk { range, next: from, limit: limit.max(1), bytes: 0, found: Vec::new() };
+        let mut walk = Walk { range, next: from, limit: limit.max(1), found: Vec::new() };
         let (mut chunk, mut epoch, through) = {
             let space = self.read();
             (0, space.epoch, space.revision)
@@ -92,7 +91,6 @@ struct Walk<'a> {
     /// Every revision before it is done with.
     next: Revision,
     limit: usize,
-    bytes: usize,
     found: Changes,
 }
 
@@ -112,9 +110,7 @@ impl Walk<'_> {
                 continue;
             }
             let entry = Entry { block: Arc::clone(&part.block), offset };
-            let is_full =
-                self.found.len() == self.limit || (!self.found.is_empty() && self.bytes >= BYTES_PER_CALL);
-            self.bytes += record.len + entry.value_len();
+            let is_full = self.found.len() == self.limit;
             match self.found.last_mut() {
                 Some((revision, entries)) if *revision == main => entries.push(entry),
                 _ if is_full => return true,

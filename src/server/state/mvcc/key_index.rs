@@ -21,7 +21,10 @@ use kvorum_core::types::Revision;
 
 use super::log::{Location, Log};
 use super::op::KeyRange;
-use super::ordered::{Keys, Ordered, Position};
+use super::ordered::{Keys, LiveCount, Ordered, Position};
+
+/// The keys and cached leaves that a count visits under one hold of the lock.
+const COUNT_STEPS_PER_SLICE: usize = if cfg!(test) { 6 } else { 4096 };
 
 /// One change of a key: where its record lies, and whether it is a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,6 +192,7 @@ impl KeyIndex {
                 return self.slots.insert(position, key, Slot::only(version.place), &keys);
             }
         };
+        self.slots.clear_live_count(position);
         match self.slots.get(position).unpack() {
             Unpacked::Many(number) => self.histories.lists[number].push_back(version),
             Unpacked::Only(place) => {
@@ -202,6 +206,7 @@ impl KeyIndex {
     /// Forgets one change of a key, and the key with its last one.
     pub(super) fn forget(&mut self, key: &[u8], location: Location, log: &Log) {
         let Ok(position) = self.find(key, log) else { return };
+        self.slots.clear_live_count(position);
         match self.slots.get(position).unpack() {
             Unpacked::Only(place) if place.location() == location => {
                 self.slots.remove(position, key);
@@ -246,25 +251,69 @@ impl KeyIndex {
         after: Option<&'a [u8]>,
         log: &'a Log,
     ) -> impl Iterator<Item = Slot> {
-        let (start, end): (&[u8], Bound<&[u8]>) = match range {
-            KeyRange::One(key) => (key, Bound::Included(key)),
-            KeyRange::Span(start, end) => (start, Bound::Excluded(end)),
-            KeyRange::From(start) => (start, Bound::Unbounded),
-        };
-        let lower = after.map_or(Bound::Included(start), Bound::Excluded);
-        let lowest = after.unwrap_or(start);
-        let is_empty = match end {
-            Bound::Unbounded => false,
-            Bound::Included(end) => lowest > end,
-            Bound::Excluded(end) => lowest >= end,
-        };
-        let slots = (!is_empty).then(|| self.slots.range(lower, end, &self.keys(log)));
+        let slots = bounds(range, after).map(|(start, end)| self.slots.range(start, end, &self.keys(log)));
         slots.into_iter().flatten()
+    }
+
+    /// Counts a slice of the keys that exist at `at`. Also returns the key to resume after, if there may be more.
+    /// A leaf that has not changed since `at` takes one step.
+    pub(super) fn count(
+        &self,
+        range: &KeyRange,
+        after: Option<&[u8]>,
+        at: Revision,
+        log: &Log,
+    ) -> (usize, Option<Box<[u8]>>) {
+        let Some((start, end)) = bounds(range, after) else { return (0, None) };
+        let exists = |slot: &&Slot| self.seen_at(**slot, at, log).is_some_and(|place| !place.is_tombstone());
+        let (mut count, mut steps) = (0, 0);
+        for (slots, cache) in self.slots.runs(start, end, &self.keys(log)) {
+            let is_cached = cache.is_some_and(|cache| cache.get().is_some_and(|live| live.since <= at));
+            steps += if is_cached { 1 } else { slots.len() };
+            count += match cache.map(|cache| cache.get_or_init(|| self.count_live(slots, log))) {
+                Some(live) if live.since <= at => live.keys,
+                _ => slots.iter().filter(exists).count(),
+            };
+            if steps >= COUNT_STEPS_PER_SLICE
+                && let Some(last) = slots.last()
+            {
+                return (count, Some(self.key(*last, log).into()));
+            }
+        }
+        (count, None)
+    }
+
+    fn count_live(&self, slots: &[Slot], log: &Log) -> LiveCount {
+        let newest = slots.iter().map(|slot| self.histories.newest(*slot));
+        let last_change = newest.clone().map(Place::location).max();
+        LiveCount {
+            keys: newest.filter(|place| !place.is_tombstone()).count(),
+            since: last_change.map_or(Revision(0), |location| log.record(location).stamp.main),
+        }
     }
 
     pub(super) fn key<'a>(&self, slot: Slot, log: &'a Log) -> &'a [u8] {
         log.key(self.histories.newest(slot).location())
     }
+}
+
+type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// Returns the part of `range` that follows `after`, or `None` if it is empty.
+fn bounds<'a>(range: &'a KeyRange, after: Option<&'a [u8]>) -> Option<Bounds<'a>> {
+    let (start, end): (&[u8], Bound<&[u8]>) = match range {
+        KeyRange::One(key) => (key, Bound::Included(key)),
+        KeyRange::Span(start, end) => (start, Bound::Excluded(end)),
+        KeyRange::From(start) => (start, Bound::Unbounded),
+    };
+    let lower = after.map_or(Bound::Included(start), Bound::Excluded);
+    let lowest = after.unwrap_or(start);
+    let is_empty = match end {
+        Bound::Unbounded => false,
+        Bound::Included(end) => lowest > end,
+        Bound::Excluded(end) => lowest >= end,
+    };
+    (!is_empty).then_some((lower, end))
 }
 
 /// Locations rise with history, so a change is found by bisection.

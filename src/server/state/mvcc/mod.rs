@@ -7,10 +7,12 @@
 
 mod op;
 mod store;
+mod view;
 mod range;
 mod txn;
 mod write_txn;
 mod effort;
+mod estimate;
 mod events;
 mod hash;
 mod compaction;

@@ -7,6 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::OnceLock;
+
+use kvorum_core::types::Revision;
 
 /// Slots of a full leaf. Tests use small leaves, so that few keys fill many.
 const LEAF_SLOTS: usize = if cfg!(test) { 4 } else { 128 };
@@ -43,6 +46,13 @@ impl<S> Default for Ordered<S> {
     }
 }
 
+/// A leaf has `keys` live keys at every revision from `since` on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LiveCount {
+    pub(super) keys: usize,
+    pub(super) since: Revision,
+}
+
 #[derive(Debug)]
 struct Leaf<S> {
     /// Shared by all keys here.
@@ -50,11 +60,13 @@ struct Leaf<S> {
     /// Of each key, in order, the four bytes behind the prefix, filled up with zeros.
     heads: Vec<u32>,
     slots: Vec<S>,
+    /// Set by readers, and cleared when a key of the leaf changes.
+    live: OnceLock<LiveCount>,
 }
 
 impl<S> Default for Leaf<S> {
     fn default() -> Self {
-        Leaf { prefix: Vec::new(), heads: Vec::new(), slots: Vec::new() }
+        Leaf { prefix: Vec::new(), heads: Vec::new(), slots: Vec::new(), live: OnceLock::new() }
     }
 }
 
@@ -78,7 +90,7 @@ impl<S: Copy> Leaf<S> {
             }
             _ => Vec::new(),
         };
-        let mut leaf = Leaf { prefix, heads: Vec::new(), slots };
+        let mut leaf = Leaf { prefix, slots, ..Leaf::default() };
         leaf.take_heads(keys);
         leaf
     }
@@ -117,6 +129,7 @@ impl<S: Copy> Leaf<S> {
             self.prefix.truncate(shared);
             self.take_heads(keys);
         }
+        self.live.take();
         self.slots.insert(at, slot);
         self.heads.insert(at, head(&key[shared..]));
     }
@@ -145,6 +158,11 @@ impl<S: Copy> Ordered<S> {
 
     pub(super) fn set(&mut self, position: Position, slot: S) {
         self.leaves[position.leaf].slots[position.at] = slot;
+    }
+
+    /// Must be called when the history of the key at `position` changes.
+    pub(super) fn clear_live_count(&mut self, position: Position) {
+        self.leaves[position.leaf].live.take();
     }
 
     /// Adds a slot where [`Ordered::find`] said that its key would stand.
@@ -207,6 +225,16 @@ impl<S: Copy> Ordered<S> {
         end: Bound<&[u8]>,
         keys: &K,
     ) -> impl Iterator<Item = S> + use<'a, S, K> {
+        self.runs(start, end, keys).flat_map(|(slots, _)| slots).copied()
+    }
+
+    /// Like [`Ordered::range`], but leaf by leaf. A whole leaf comes with its cached count.
+    pub(super) fn runs<'a, K: Keys<S>>(
+        &'a self,
+        start: Bound<&[u8]>,
+        end: Bound<&[u8]>,
+        keys: &K,
+    ) -> impl Iterator<Item = (&'a [S], Option<&'a OnceLock<LiveCount>>)> + use<'a, S, K> {
         let start_of_all = Position { leaf: self.leaf_of(&[]), at: 0 };
         let first = self.edge(start, false, keys).unwrap_or(start_of_all);
         let last = self.edge(end, true, keys);
@@ -217,20 +245,19 @@ impl<S: Copy> Ordered<S> {
         let up_to_start = self.directory.range::<[u8], _>((Bound::Unbounded, Bound::Included(lowest)));
         let (bound, _) = { up_to_start }.next_back().expect("the first leaf's bound is below every key");
         let mut is_over = false;
-        self.directory
-            .range::<[u8], _>((Bound::Included(bound.as_ref()), Bound::Unbounded))
-            .map_while(move |(_, leaf)| {
+        self.directory.range::<[u8], _>((Bound::Included(bound.as_ref()), Bound::Unbounded)).map_while(
+            move |(_, leaf)| {
                 if is_over {
                     return None;
                 }
-                let slots = &self.leaves[*leaf].slots;
+                let Leaf { slots, live, .. } = &self.leaves[*leaf];
                 let from = if *leaf == first.leaf { first.at } else { 0 };
                 is_over = last.is_some_and(|last| last.leaf == *leaf);
                 let to = last.filter(|_| is_over).map_or(slots.len(), |last| last.at);
-                Some(slots.get(from..to).unwrap_or_default())
-            })
-            .flatten()
-            .copied()
+                let run = slots.get(from..to).unwrap_or_default();
+                Some((run, (run.len() == slots.len()).then_some(live)))
+            },
+        )
     }
 
     /// The position that a bound cuts at; None: it does not cut.

@@ -20,8 +20,9 @@ use super::hash::HashKv;
 use super::key_index::{KeyIndex, Place};
 use super::log::Log;
 use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
-use super::range::{self, Count, PinnedView, PlannedRange};
+use super::range::{self, Count, PlannedRange};
 use super::txn;
+use super::view::PinnedView;
 use super::write_txn::WriteTxn;
 
 /// What an empty store counts as, one page: etcdctl divides by the size, and etcd's is never 0.
@@ -118,6 +119,8 @@ impl Space {
 struct Pins {
     reads: BTreeMap<Revision, usize>,
     changes: u64,
+    /// Set if a compaction waits for a pin. Otherwise the end of a read wakes no thread.
+    is_awaited: bool,
     closed: bool,
 }
 
@@ -134,8 +137,10 @@ impl Drop for Pin<'_> {
             *reads -= 1;
             if *reads == 0 {
                 pins.reads.remove(&self.revision);
-                pins.changes += 1;
-                self.store.shared.changed.notify_all();
+                if std::mem::take(&mut pins.is_awaited) {
+                    pins.changes += 1;
+                    self.store.shared.changed.notify_all();
+                }
             }
         }
     }
@@ -228,6 +233,23 @@ impl Store {
         self.plan(op, Count::Met)
     }
 
+    /// Like [`Store::plan_range`], or [`Store::plan_range_piece`] unless `counts_all`. Returns `None` if that would
+    /// take long or wait for the disk.
+    #[doc(hidden)]
+    pub fn try_plan_range(&self, op: &RangeOp, counts_all: bool) -> Option<Result<PlannedRange, Error>> {
+        let count = if counts_all { Count::All } else { Count::Met };
+        match op.range {
+            KeyRange::One(_) => Some(self.plan(op, count)),
+            _ => PinnedView::nonblocking(self).run(|view| range::plan(view, op, count)),
+        }
+    }
+
+    /// Like [`Store::read_txn`], but returns `None` if the read is long, is large or would wait for the disk.
+    #[doc(hidden)]
+    pub fn try_read_txn(&self, op: &TxnOp) -> Option<Result<TxnResult, Error>> {
+        PinnedView::nonblocking(self).run(|view| txn::read_only(view, op))
+    }
+
     fn plan(&self, op: &RangeOp, count: Count) -> Result<PlannedRange, Error> {
         if let KeyRange::One(_) = op.range {
             return range::plan(&mut &*self.read(), op, count);
@@ -244,12 +266,10 @@ impl Store {
     }
 
     /// Runs a read, again if a restored store took this one's place and no longer has the revision.
-    fn at_one_revision<T>(&self, read: impl Fn(&mut PinnedView<'_>) -> T) -> T {
+    pub(super) fn at_one_revision<T>(&self, read: impl Fn(&mut PinnedView<'_>) -> T) -> T {
         loop {
-            let mut view = PinnedView::now(self);
-            let answer = read(&mut view);
-            if !view.is_lost() {
-                return answer;
+            if let Some(result) = PinnedView::now(self).run(&read) {
+                return result;
             }
         }
     }
@@ -304,7 +324,10 @@ impl Store {
 
     /// Whether a running read needs what a compaction at `revision` removes.
     pub(super) fn is_pinned_below(&self, revision: Revision) -> bool {
-        self.shared.pins.lock().reads.first_key_value().is_some_and(|(pinned, _)| *pinned < revision)
+        let mut pins = self.shared.pins.lock();
+        let is_pinned = pins.reads.first_key_value().is_some_and(|(pinned, _)| *pinned < revision);
+        pins.is_awaited |= is_pinned;
+        is_pinned
     }
 
     /// Number of the last change that [`Store::wait_for_change`] waits for.

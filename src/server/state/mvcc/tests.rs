@@ -9,11 +9,13 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use std::collections::VecDeque;
 
 use super::model::Model;
 use super::op::*;
-use super::range::{self, Count, PinnedView};
+use super::range::{self, Count};
 use super::store::{Error, WriteError};
+use super::view::PinnedView;
 use super::{Event, History, Leases, Rebuilt, Store};
 
 struct NoLeases;
@@ -280,6 +282,36 @@ fn a_write_is_long_when_it_looks_at_many_keys() {
 }
 
 #[test]
+fn cached_counts_follow_writes_and_compactions() {
+    let (store, mut counts) = (Store::new(), VecDeque::new());
+    for step in 0..400 {
+        let key = format!("{:02}", step * 37 % 61);
+        write(&store, &all(vec![if step % 3 == 0 { delete(one(&key)) } else { put(&key, "v") }])).unwrap();
+        counts.push_front((store.revision(), store.key_count() as i64));
+        counts.truncate(10);
+        if step % 50 == 49 {
+            compact(&store, counts[9].0.0).unwrap();
+        }
+        for &(revision, count) in &counts {
+            assert_eq!(
+                store.range(&RangeOp { revision, limit: 1, ..read(everything()) }).unwrap().count,
+                count
+            );
+        }
+    }
+}
+
+#[test]
+fn a_nonblocking_read_declines_long_and_large_work() {
+    let store = Store::new();
+    write(&store, &all((0..100).map(|i| put(&i.to_string(), "v")).collect())).unwrap();
+    write(&store, &all(vec![put("large", &"v".repeat(100_000))])).unwrap();
+    let is_served = |range| store.try_read_txn(&all(vec![Op::Range(read(range))])).is_some();
+    assert_eq!([one("1"), one("large"), everything()].map(is_served), [true, false, false]);
+    assert!(store.try_plan_range(&read(everything()), true).is_none());
+}
+
+#[test]
 fn a_long_read_is_neither_torn_by_writes_nor_by_compaction() {
     let store = Store::new();
     for i in 0..200 {
@@ -298,8 +330,7 @@ fn a_long_read_is_neither_torn_by_writes_nor_by_compaction() {
     let live_bytes = || store.read().log.live_bytes();
     let held = live_bytes();
     assert_eq!(range::range(&mut view, &read(everything()), Count::All).unwrap(), before);
-    assert!(!view.is_lost());
-    drop(view);
+    assert!(view.run(|_| ()).is_some());
     store.finish_compaction();
     assert!(live_bytes() < held / 2, "what the view needed went with it");
 }
@@ -528,6 +559,14 @@ fn perform(store: &Store, segments: &Segments, model: &mut Model, deed: Deed) {
             let without_count = |piece| RangeResult { count: 0, ..piece };
             assert_eq!(piece.map(without_count), answer.clone().map(without_count));
             assert_eq!(answer, model.range(&op));
+            if let Some(planned) = store.try_plan_range(&op, true) {
+                assert_eq!(planned.and_then(|planned| planned.load()), answer);
+            }
+            let txn = all(vec![Op::Range(op)]);
+            assert!(store.try_read_txn(&txn).is_none_or(|result| result == store.read_txn(&txn)));
+            let returned: usize =
+                answer.unwrap_or_default().kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+            assert!(store.estimate_response(&txn) >= 2 * returned);
         }
         Deed::Hash(revision) => {
             let revision = Revision(revision.map_or(0, |offset| now + offset));

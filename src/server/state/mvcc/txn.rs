@@ -8,11 +8,11 @@ use std::ops::ControlFlow;
 
 use kvorum_core::types::Revision;
 
-use super::entry::Entry;
 use super::op::{Compare, CompareResult, CompareTarget, KeyValue, Op, OpResult, RangeOp, TxnOp, TxnResult};
-use super::range::{self, Count, View};
+use super::range::{self, Count};
 use super::record::Fields;
 use super::store::{Error, WriteError};
+use super::view::View;
 use super::write_txn::{IsAwaited, Leases, WriteTxn};
 
 /// For each transaction on the chosen path, in the order of its steps, whether its compares hold.
@@ -147,11 +147,9 @@ fn values_match(view: &mut impl View, compare: &Compare) -> Result<bool, Error> 
         entries.push(space.log.entry(place.location()));
         ControlFlow::Continue(())
     });
-    view.unlocked(|| {
-        entries
-            .chunks(1)
-            .try_fold(!entries.is_empty(), |all, entry| Ok(all && matches(compare, &Entry::load(entry)?[0])))
-    })
+    entries
+        .chunks(1)
+        .try_fold(!entries.is_empty(), |all, entry| Ok(all && matches(compare, &view.load(entry)?[0])))
 }
 
 fn matches(compare: &Compare, kv: &KeyValue) -> bool {

@@ -12,14 +12,13 @@ use parking_lot::RwLockWriteGuard;
 use super::effort::SOON_DONE_KEYS;
 use super::entry::Entry;
 use super::key_index::{Place, Version};
-use super::op::{
-    DeleteOp, DeleteResult, Event, EventKind, KeyRange, KeyValue, PutOp, PutResult, RangeOp, RangeResult,
-};
+use super::op::{DeleteOp, DeleteResult, Event, EventKind, KeyValue, PutOp, PutResult, RangeOp, RangeResult};
 use super::ordered::Position;
-use super::range::{self, Count, View, Visit};
+use super::range::{self, Count};
 use super::record::{Draft, DraftPut};
 use super::revision::Stamp;
 use super::store::{Error, Space, WriteError};
+use super::view::View;
 
 /// Which leases exist: asked before a put may name one.
 pub trait Leases {
@@ -238,16 +237,10 @@ impl View for WriteTxn<'_> {
         RwLockWriteGuard::unlocked(&mut self.space, read)
     }
 
-    fn slice(
-        &mut self,
-        range: &KeyRange,
-        after: Option<&[u8]>,
-        at: Revision,
-        visit: Visit<'_>,
-    ) -> Option<Box<[u8]>> {
-        if after.is_some() {
+    fn locked<T>(&mut self, _at: Revision, is_resumed: bool, read: impl FnOnce(&Space) -> T) -> Option<T> {
+        if is_resumed {
             RwLockWriteGuard::bump(&mut self.space);
         }
-        self.space.slice(range, after, at, visit)
+        Some(read(&self.space))
     }
 }

@@ -2,6 +2,7 @@
 //! interval search for ranges.
 
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +16,24 @@ use crate::mvcc::{Event, KeyRange};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Token(pub(super) u64);
 
+/// Fibonacci hashing. Tokens come from a counter, so they do not need SipHash.
+#[derive(Default)]
+struct TokenHasher(u64);
+
+impl Hasher for TokenHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 /// A watcher that gets its events as they happen.
 pub(super) struct Synced {
     pub(super) stream: Arc<Shared>,
@@ -27,7 +46,7 @@ pub(super) struct Synced {
 
 #[derive(Default)]
 pub(super) struct Groups {
-    watchers: HashMap<Token, Synced>,
+    watchers: HashMap<Token, Synced, BuildHasherDefault<TokenHasher>>,
     exact: HashMap<Bytes, BTreeSet<Token>>,
     ranges: Ranges,
 }
@@ -77,8 +96,14 @@ impl Groups {
 
     /// Every watcher that wants at least one of these events of one revision, each once.
     pub(super) fn interested(&mut self, revision: Revision, events: &[Event]) -> Vec<Token> {
-        let mut found = Vec::new();
+        let (mut found, mut distinct) = (Vec::new(), 0);
         for event in events {
+            // Without this, a large delete would need memory for every pair of event and watcher.
+            if found.len() > 2 * distinct + 1024 {
+                found.sort_unstable();
+                found.dedup();
+                distinct = found.len();
+            }
             let mut consider = |token: &Token| {
                 let watcher = &self.watchers[token];
                 if revision >= watcher.min && !watcher.filters.drops(event.kind) {

@@ -1,15 +1,22 @@
 //! The one place that hears of each revision and passes it on to the streams in step with it.
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Waker;
 
 use kvorum_core::types::Revision;
 use parking_lot::Mutex;
 
+use super::batch::Batch;
 use super::groups::{Groups, Synced, Token};
-use super::stream::{Shared, Stream};
+use super::stream::{ITEM_BYTES, Offer, Shared, Stream};
 use super::watcher::CloseReason;
 use crate::mvcc::{Event, Store};
+
+/// A catch-up comes in messages of about this part of the queue limit, so that they fit the gateway's budget.
+const CATCH_UP_DIVISOR: usize = 32;
 
 /// Cheap to clone; one per server.
 #[derive(Clone)]
@@ -36,13 +43,10 @@ pub(super) struct State {
     next_stream: u64,
     watchers: usize,
     is_closed: bool,
-}
-
-/// The events of one revision, shared by all streams that are told of them.
-#[derive(Debug)]
-pub(super) struct Batch {
-    pub(super) revision: Revision,
-    pub(super) events: Box<[Event]>,
+    /// The memory of all batches and their queue items.
+    queued_bytes: Arc<AtomicUsize>,
+    queued_bytes_max: usize,
+    wake: Box<dyn Fn(Vec<Waker>) + Send>,
 }
 
 /// For the metrics.
@@ -65,8 +69,24 @@ impl Hub {
             next_stream: 0,
             watchers: 0,
             is_closed: false,
+            queued_bytes: Arc::default(),
+            queued_bytes_max: usize::MAX,
+            wake: Box::new(|wakers| wakers.into_iter().for_each(Waker::wake)),
         };
         Hub { inner: Arc::new(Inner { store, state: Mutex::new(state) }) }
+    }
+
+    /// Limits the memory of all queues together. Beyond the limit, watchers read their events from the history.
+    #[doc(hidden)]
+    pub fn limit_queues(&self, bytes: usize) {
+        self.inner.state.lock().queued_bytes_max = bytes;
+    }
+
+    /// Passes the wakers to `wake` if a revision wakes several streams. Waking each from the Raft thread would
+    /// cost a system call per stream.
+    #[doc(hidden)]
+    pub fn wake_with(&self, wake: impl Fn(Vec<Waker>) + Send + 'static) {
+        self.inner.state.lock().wake = Box::new(wake);
     }
 
     /// Tells of a revision that the store has just reached, with all of its events. Revisions that were
@@ -99,7 +119,7 @@ impl Hub {
             shared.close(CloseReason::Stopped);
         }
         state.streams.insert(number, shared.clone());
-        Stream::new(self.clone(), number, shared)
+        Stream::new(self.clone(), number, shared, state.queued_bytes_max / CATCH_UP_DIVISOR)
     }
 
     /// The server stops: ends every stream, and those to come.
@@ -126,12 +146,22 @@ impl State {
         if interested.is_empty() {
             return;
         }
-        let batch = Arc::new(Batch { revision, events: events.into() });
+        let bytes = Batch::size_of(events);
+        let charged = bytes + interested.len() * ITEM_BYTES;
+        let is_over_limit = self.queued_bytes.load(Ordering::Relaxed) + charged > self.queued_bytes_max;
+        let batch = LazyCell::new(|| Arc::new(Batch::new(revision, events, charged, &self.queued_bytes)));
+        let offer = Offer { revision, bytes, is_over_limit, batch: &|| Arc::clone(&batch) };
+        let mut wakers = Vec::new();
         for token in interested {
             let watcher = self.groups.get(token).expect("the groups hold every watcher they find");
-            if !watcher.stream.push_batch(watcher.id, token, &batch) {
+            if !watcher.stream.push_batch(watcher.id, token, &offer, &mut wakers) {
                 self.groups.remove(token);
             }
+        }
+        if wakers.len() > 1 {
+            (self.wake)(wakers);
+        } else if let Some(waker) = wakers.pop() {
+            waker.wake();
         }
     }
 

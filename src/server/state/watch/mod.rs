@@ -8,6 +8,8 @@
 //! Rules and texts as etcd's (docs/compatibility.md). No async and no clock here: the caller polls, and says
 //! when a progress tick is due.
 
+mod batch;
+mod catch_up;
 mod groups;
 mod hub;
 mod stream;
@@ -16,6 +18,9 @@ mod watcher;
 #[cfg(test)]
 mod tests;
 
+pub use catch_up::{CatchUp, CaughtUp};
+#[doc(hidden)]
+pub use catch_up::{PlannedEvent, PlannedEvents, Resume};
 pub use hub::{Counts, Hub};
-pub use stream::{CatchUp, CaughtUp, Next, Requests, Stream};
+pub use stream::{Next, Requests, Stream};
 pub use watcher::{CloseReason, Create, Filters, Message, Refused, Told, WatchId};

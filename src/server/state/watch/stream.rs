@@ -2,31 +2,36 @@
 //!
 //! What always holds: the queue is in the order in which the client must be told, and a watcher is either
 //! synced (the hub puts its batches into the queue) or behind (this stream reads its history), never both.
-//! The queue holds at most [`BATCHES_MAX`] batches; a watcher whose batch finds no room falls behind.
+//! The queue is limited in batches and in bytes. A watcher whose batch does not fit falls behind.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use futures::task::AtomicWaker;
 use kvorum_core::types::Revision;
 use parking_lot::Mutex;
 
+use super::batch::Batch;
+use super::catch_up::{CatchUp, CaughtUp, Resume, Source};
 use super::groups::{Synced, Token};
-use super::hub::{Batch, Hub};
+use super::hub::Hub;
 use super::watcher::{CloseReason, Create, Filters, Message, Refused, Told, WatchId, is_empty, wants};
-use crate::mvcc::{self, Event, EventKind, KeyRange, Store};
+use crate::mvcc::{self, KeyRange};
 
 /// Batches that wait for a slow client before its watchers fall back on history.
 const BATCHES_MAX: usize = 1024;
+/// The same limit in bytes.
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// A stream may queue this much even if stalled streams have used up the hub's limit.
+const QUEUE_BYTES_MIN: usize = 32 << 10;
+/// A larger batch is planned, so that it can be sent piece by piece.
+const DIRECT_BYTES_MAX: usize = 32 << 10;
+pub(super) const ITEM_BYTES: usize = size_of::<Item>();
 /// Unsent messages at which no further request is taken from the client.
 const UNSENT_MAX: usize = 16 * 1024;
-/// Distinct revisions in one message of a watcher that catches up, as in etcd.
-const CATCH_UP_REVISIONS: usize = 1000;
 /// Messages after which a watcher that is behind has its turn.
 const TOLD_BEFORE_CATCH_UP: usize = 64;
-/// A catch-up over more revisions than this is better done where it blocks nobody.
-const SHORT_CATCH_UP: i64 = 2000;
 
 /// What both halves of a stream and the hub share.
 #[derive(Default)]
@@ -41,7 +46,7 @@ pub(super) struct Shared {
 #[derive(Default)]
 struct State {
     queue: VecDeque<Item>,
-    batches: usize,
+    backlog: Backlog,
     watchers: BTreeMap<WatchId, Watcher>,
     next_id: i64,
     /// Watchers that are behind, next to be served first.
@@ -49,6 +54,54 @@ struct State {
     /// Messages since the last catch-up.
     told: usize,
     ended: bool,
+}
+
+/// The batches in a queue. A batch counts once, however many of the stream's watchers receive it.
+#[derive(Default)]
+struct Backlog {
+    batches: usize,
+    items: usize,
+    bytes: usize,
+    last_pushed: Revision,
+    last_popped: Revision,
+}
+
+/// A batch that the hub builds only if a stream accepts it.
+pub(super) struct Offer<'a> {
+    pub(super) revision: Revision,
+    pub(super) bytes: usize,
+    pub(super) is_over_limit: bool,
+    pub(super) batch: &'a dyn Fn() -> Arc<Batch>,
+}
+
+impl Backlog {
+    fn try_push(&mut self, offer: &Offer<'_>) -> bool {
+        if offer.revision != self.last_pushed {
+            let queued = self.bytes + self.items * ITEM_BYTES;
+            let fits = if offer.is_over_limit {
+                queued + offer.bytes <= QUEUE_BYTES_MIN
+            } else {
+                queued < QUEUE_BYTES_MAX
+            };
+            if !fits || self.batches == BATCHES_MAX {
+                return false;
+            }
+            self.last_pushed = offer.revision;
+            self.batches += 1;
+            self.bytes += offer.bytes;
+        }
+        self.items += 1;
+        true
+    }
+
+    fn pop(&mut self, batch: &Batch) {
+        self.items -= 1;
+        if batch.revision != self.last_popped {
+            self.last_popped = batch.revision;
+            self.batches -= 1;
+            self.bytes -= batch.bytes;
+        }
+    }
 }
 
 enum Item {
@@ -99,53 +152,25 @@ pub enum Next {
     Nothing,
 }
 
-/// A read of history for one watcher that is behind.
-#[derive(Debug)]
-pub struct CatchUp {
-    id: WatchId,
-    token: Token,
-    range: KeyRange,
-    from: Revision,
-}
-
-#[derive(Debug)]
-pub struct CaughtUp {
-    id: WatchId,
-    token: Token,
-    /// The store's revision when the read began.
-    revision: Revision,
-    read: Result<mvcc::History, mvcc::Error>,
-    compacted: Revision,
-}
-
-impl CatchUp {
-    /// Whether so few revisions are to be read that it can be done in place.
-    pub fn is_short(&self, store: &Store) -> bool {
-        store.revision().0 - self.from.0 < SHORT_CATCH_UP
-    }
-
-    pub fn run(self, store: &Store) -> CaughtUp {
-        let revision = store.revision();
-        let read = store.events(&self.range, self.from, CATCH_UP_REVISIONS);
-        let compacted = store.compacted_revision();
-        CaughtUp { id: self.id, token: self.token, revision, read, compacted }
-    }
-}
-
 impl Shared {
-    /// Called by the hub. False: no room, the watcher has fallen behind.
-    pub(super) fn push_batch(&self, id: WatchId, token: Token, batch: &Arc<Batch>) -> bool {
+    /// Queues a batch and adds the stream's waker to `wakers`. Returns false if the watcher has fallen behind.
+    pub(super) fn push_batch(
+        &self,
+        id: WatchId,
+        token: Token,
+        offer: &Offer<'_>,
+        wakers: &mut Vec<Waker>,
+    ) -> bool {
         let mut state = self.state.lock();
-        let has_room = state.batches < BATCHES_MAX;
-        if has_room {
-            state.batches += 1;
-            state.queue.push_back(Item::Batch { id, token, batch: batch.clone() });
+        let fits = state.backlog.try_push(offer);
+        if fits {
+            state.queue.push_back(Item::Batch { id, token, batch: (offer.batch)() });
         } else {
-            state.fall(id, token, batch.revision);
+            state.fall(id, token, offer.revision);
         }
         drop(state);
-        self.output.wake();
-        has_room
+        wakers.extend(self.output.take());
+        fits
     }
 
     /// Called by the hub when it has not the events from `next` on.
@@ -177,6 +202,11 @@ impl Shared {
 impl State {
     fn watcher(&mut self, id: WatchId, token: Token) -> Option<&mut Watcher> {
         self.watchers.get_mut(&id).filter(|w| w.token == token)
+    }
+
+    /// Returns the number of queued items other than batches, which have their own limit.
+    fn unsent(&self) -> usize {
+        self.queue.len() - self.backlog.items
     }
 
     fn fall(&mut self, id: WatchId, token: Token, next: Revision) {
@@ -216,6 +246,21 @@ impl Watcher {
             position: Position::Synced,
             quiet: create.progress_notify.then_some(true),
         }
+    }
+
+    fn search(&self, id: WatchId, source: Source) -> CatchUp {
+        let Watcher { token, filters, prev_kv, fragment, .. } = *self;
+        CatchUp { id, token, range: self.range.clone(), filters, prev_kv, fragment, source }
+    }
+
+    fn deliver(&mut self, id: WatchId, batch: Arc<Batch>) -> Next {
+        self.mark_told();
+        if self.prev_kv || batch.bytes > DIRECT_BYTES_MAX {
+            return Next::CatchUp(self.search(id, Source::Queue(batch)));
+        }
+        let wanted = batch.events.iter().filter(|event| wants(&self.range, self.filters, event));
+        let events = wanted.map(|event| Told { event: event.clone(), prev_kv: None }).collect();
+        Next::Message(Message::Events { id, revision: batch.revision, events, fragment: self.fragment })
     }
 
     /// The next progress tick leaves it out.
@@ -331,7 +376,7 @@ impl Requests {
     pub fn poll_ready(&self, context: &mut Context<'_>) -> Poll<()> {
         self.shared.input.register(context.waker());
         let state = self.shared.state.lock();
-        if state.queue.len() < UNSENT_MAX || state.ended { Poll::Ready(()) } else { Poll::Pending }
+        if state.ended || state.unsent() < UNSENT_MAX { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -340,12 +385,13 @@ pub struct Stream {
     hub: Hub,
     /// The hub's name for it.
     number: u64,
+    catch_up_bytes_max: usize,
     shared: Arc<Shared>,
 }
 
 impl Stream {
-    pub(super) fn new(hub: Hub, number: u64, shared: Arc<Shared>) -> Self {
-        Stream { hub, number, shared }
+    pub(super) fn new(hub: Hub, number: u64, shared: Arc<Shared>, catch_up_bytes_max: usize) -> Self {
+        Stream { hub, number, catch_up_bytes_max, shared }
     }
 
     pub fn requests(&self) -> Requests {
@@ -361,21 +407,45 @@ impl Stream {
         }
     }
 
-    /// What to tell the client, or to read for it, now.
+    /// Returns the next message or catch-up. May wait for the disk to read previous values.
     pub fn take(&mut self) -> Next {
+        match self.pop() {
+            Next::CatchUp(search @ CatchUp { source: Source::Queue(_), .. }) => {
+                search.run(&self.hub.inner.store).planned.load().map_or(Next::Nothing, Next::Message)
+            }
+            next => next,
+        }
+    }
+
+    /// Like [`Stream::poll_take`], but never reads the disk: queued events that are large or need previous values
+    /// also come as a [`CatchUp`]. The caller must send its events before it polls again.
+    #[doc(hidden)]
+    pub fn poll_unloaded(&mut self, context: &mut Context<'_>) -> Poll<Next> {
+        self.shared.output.register(context.waker());
+        match self.pop() {
+            Next::Nothing => Poll::Pending,
+            next => Poll::Ready(next),
+        }
+    }
+
+    fn pop(&mut self) -> Next {
         loop {
             let mut state = self.shared.state.lock();
             if (state.queue.is_empty() || state.told >= TOLD_BEFORE_CATCH_UP)
-                && let Some(catch_up) = state.next_catch_up()
+                && let Some(catch_up) = state.next_catch_up(self.catch_up_bytes_max)
             {
                 state.told = 0;
                 return Next::CatchUp(catch_up);
             }
-            let Some(item) = state.queue.pop_front() else { return Next::Nothing };
-            state.told += 1;
-            if state.queue.len() == UNSENT_MAX / 2 {
+            if state.unsent() == UNSENT_MAX / 2 {
                 self.shared.input.wake();
             }
+            let Some(item) = state.queue.pop_front() else {
+                let capacity = 2 * state.watchers.len() + 64;
+                state.queue.shrink_to(capacity);
+                return Next::Nothing;
+            };
+            state.told += 1;
             match item {
                 Item::Message(message) => return Next::Message(message),
                 Item::Fell { id, token, next } => {
@@ -385,72 +455,57 @@ impl Stream {
                     }
                 }
                 Item::Batch { id, token, batch } => {
-                    state.batches -= 1;
-                    let Some(watcher) = state.watcher(id, token) else { continue };
-                    watcher.mark_told();
-                    let (range, filters) = (watcher.range.clone(), watcher.filters);
-                    let (prev_kv, fragment) = (watcher.prev_kv, watcher.fragment);
-                    drop(state);
-                    let events = batch.events.iter().filter(|e| wants(&range, filters, e)).cloned();
-                    let events = self.tell(events, prev_kv);
-                    return Next::Message(Message::Events { id, revision: batch.revision, events, fragment });
+                    state.backlog.pop(&batch);
+                    if let Some(watcher) = state.watcher(id, token) {
+                        return watcher.deliver(id, batch);
+                    }
                 }
             }
         }
     }
 
-    /// Takes the result of a [`CatchUp`]; whatever it has to tell comes before what is queued.
+    /// Takes the result of a [`CatchUp`] and reads its values. The message precedes everything in the queue.
     pub fn caught_up(&mut self, done: CaughtUp) -> Option<Message> {
-        let CaughtUp { id, token, revision, read, compacted } = done;
+        self.shared.state.lock().watcher(done.resume.id, done.resume.token)?;
+        self.resume(done.resume).or_else(|| done.planned.load())
+    }
+
+    /// Advances a watcher past the events of a [`CatchUp`]. Returns a message if the search failed.
+    #[doc(hidden)]
+    pub fn resume(&mut self, Resume { id, token, has_events, next }: Resume) -> Option<Message> {
+        let next = match next {
+            Ok(next) => next?,
+            Err(mvcc::Error::Compacted) => {
+                self.shared.state.lock().watcher(id, token)?.position = Position::Compacted;
+                return Some(Message::Compacted { id, compacted: self.hub.inner.store.compacted_revision() });
+            }
+            Err(_) => return Some(Message::Closed(CloseReason::Storage)),
+        };
         let mut hub = self.hub.inner.state.lock();
         let mut state = self.shared.state.lock();
         let watcher = state.watcher(id, token)?;
-        let Ok((read, next)) = read else {
-            watcher.position = Position::Compacted;
-            return Some(Message::Compacted { id, compacted });
-        };
-        let (range, filters) = (watcher.range.clone(), watcher.filters);
-        let (prev_kv, fragment) = (watcher.prev_kv, watcher.fragment);
-        let events: Vec<Event> =
-            read.into_iter().flat_map(|(_, events)| events).filter(|e| wants(&range, filters, e)).collect();
-        if !events.is_empty() {
+        if has_events {
             watcher.mark_told();
         }
         if next > hub.delivered {
             watcher.position = Position::Synced;
+            let (range, filters) = (watcher.range.clone(), watcher.filters);
             hub.join(token, Synced { stream: self.shared.clone(), id, range, filters, min: next });
         } else {
             watcher.position = Position::Behind(next);
             state.behind.push_back((id, token));
         }
-        drop(state);
-        drop(hub);
-        if events.is_empty() {
-            return None;
-        }
-        let events = self.tell(events.into_iter(), prev_kv);
-        let revision = revision.max(Revision(next.0 - 1));
-        Some(Message::Events { id, revision, events, fragment })
-    }
-
-    fn tell(&self, events: impl Iterator<Item = Event>, prev_kv: bool) -> Vec<Told> {
-        let store = &self.hub.inner.store;
-        let prev_of = |event: &Event| {
-            let made_it = event.kind == EventKind::Put && event.kv.create_revision == event.kv.mod_revision;
-            let before = Revision(event.kv.mod_revision.0 - 1);
-            (prev_kv && !made_it).then(|| store.get_at(&event.kv.key, before)).flatten()
-        };
-        events.map(|event| Told { prev_kv: prev_of(&event), event }).collect()
+        None
     }
 }
 
 impl State {
-    fn next_catch_up(&mut self) -> Option<CatchUp> {
+    fn next_catch_up(&mut self, bytes_max: usize) -> Option<CatchUp> {
         while let Some((id, token)) = self.behind.pop_front() {
             if let Some(watcher) = self.watcher(id, token)
                 && let Position::Behind(from) = watcher.position
             {
-                return Some(CatchUp { id, token, range: watcher.range.clone(), from });
+                return Some(watcher.search(id, Source::History { from, bytes_max }));
             }
         }
         None

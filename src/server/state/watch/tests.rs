@@ -1,7 +1,13 @@
 //! Stories of watchers, told through the hub with a real store and no network.
 
+use std::path::Path;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
+use kvorum_storage::checkpoint::Checkpoints;
+use kvorum_storage::fs::Fs;
+use kvorum_storage::fs_forgetful::Forgetful;
 
 use super::*;
 use crate::apply::{Applier, Command, Envelope, ProposalId};
@@ -434,4 +440,65 @@ fn a_closed_hub_ends_its_streams_and_those_to_come() {
     world.hub.close();
     assert_eq!(told(&world, &mut stream), ["0 created at 1", "0 at 2: a=1@2", "closed: Stopped"]);
     assert_eq!(told(&world, &mut world.stream()), ["closed: Stopped"]);
+}
+
+#[test]
+fn a_stalled_stream_falls_behind_at_the_byte_limit_and_others_do_not() {
+    let mut world = World::new();
+    world.hub.limit_queues(100_000);
+    let (mut stalled, mut healthy) = (world.stream(), world.stream());
+    stalled.requests().create(all());
+    healthy.requests().create(all());
+    // The second round shows that the bytes are released.
+    for _ in 0..2 {
+        for count in 1..=20 {
+            world.put("a", &"v".repeat(10_000));
+            assert_eq!(world.hub.counts().slow, usize::from(count >= 10), "after {count} puts");
+            told(&world, &mut healthy);
+        }
+        assert_eq!(told(&world, &mut stalled).concat().matches('@').count(), 20);
+    }
+}
+
+#[test]
+fn many_watchers_on_one_stream_stay_synced() {
+    let mut world = World::new();
+    let mut stream = world.stream();
+    (0..3000).for_each(|_| stream.requests().create(one("a")));
+    world.put("a", "1");
+    world.put("a", "2");
+    assert_eq!(world.hub.counts().slow, 0);
+    assert_eq!(told(&world, &mut stream).len(), 3 * 3000);
+}
+
+#[test]
+fn an_unreadable_value_closes_the_stream() {
+    let mut world = World::new();
+    world.put("a", &"v".repeat(1000));
+    let (fs, directory) = (Arc::new(Forgetful::default()), Path::new("snap"));
+    let segments = Checkpoints::open_on(fs.clone(), directory, 0).unwrap().open_segments(None).unwrap();
+    world.applier.state().store().freeze().store(&segments).unwrap();
+    for name in fs.list(directory).unwrap() {
+        fs.open(&directory.join(name)).unwrap().write_at(b"corrupt", 500).unwrap();
+    }
+    for create in [Create { prev_kv: true, ..all() }, Create { prev_kv: true, ..from(3) }, from(2)] {
+        let mut stream = world.stream();
+        stream.requests().create(create);
+        world.put("a", "new");
+        assert_eq!(told(&world, &mut stream)[1], "closed: Storage");
+    }
+}
+
+#[test]
+fn a_memory_limit_splits_a_catch_up_by_size_including_previous_values() {
+    let mut world = World::new();
+    for value in [&"v".repeat(600_000), "1", "2"] {
+        world.put("a", value);
+    }
+    for (limit, messages) in [(usize::MAX, 1), (1 << 20, 2)] {
+        world.hub.limit_queues(limit);
+        let mut stream = world.stream();
+        stream.requests().create(Create { prev_kv: true, ..from(3) });
+        assert_eq!(told(&world, &mut stream).len(), 1 + messages);
+    }
 }

@@ -81,6 +81,8 @@ pub enum CloseReason {
     Stopped,
     /// What the client sent is no request.
     Unreadable,
+    /// A value cannot be read from this member's disk.
+    Storage,
 }
 
 /// One thing a stream tells its client. `revision` is the store's when the message was made.

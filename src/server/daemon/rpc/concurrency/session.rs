@@ -11,6 +11,7 @@ use tonic::{Code, Response, Status};
 
 use crate::rpc::access::Caller;
 use crate::rpc::dispatch::{Dispatcher, Kind, ResponseStream};
+use crate::rpc::encoding::Outgoing;
 use crate::rpc::header::Headers;
 use crate::rpc::kv::Kv;
 use crate::rpc::lease::Lease;
@@ -41,7 +42,7 @@ impl Session {
         let Backend { dispatcher, kv, .. } = &*self.backend;
         let response =
             dispatcher.on_behalf_of(&self.caller, Kind::Read, request, |call| kv.clone().range(call));
-        response.await.map(Response::into_inner).map_err(to_outer_error)
+        to_message(response.await).await
     }
 
     pub(super) async fn delete(
@@ -51,14 +52,14 @@ impl Session {
         let Backend { dispatcher, kv, .. } = &*self.backend;
         let response = dispatcher
             .on_behalf_of(&self.caller, Kind::Action, request, |call| kv.clone().delete_range(call));
-        response.await.map(Response::into_inner).map_err(to_outer_error)
+        to_message(response.await).await
     }
 
     pub(super) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
         let Backend { dispatcher, kv, .. } = &*self.backend;
         let kind = crate::rpc::methods::txn_kind(&request);
         let response = dispatcher.on_behalf_of(&self.caller, kind, request, |call| kv.clone().txn(call));
-        response.await.map(Response::into_inner).map_err(to_outer_error)
+        to_message(response.await).await
     }
 
     /// Grants a lease and returns its ID.
@@ -84,9 +85,14 @@ impl Session {
         let responses = responses
             .await
             .map_err(to_outer_error)?
+            .and_then(Outgoing::into_message)
             .try_take_while(|response| future::ok(!response.canceled));
         Ok(responses.map_ok(|response| stream::iter(response.events).map(Ok)).try_flatten().boxed())
     }
+}
+
+async fn to_message<A: prost::Message + Default>(response: Result<Response<A>, Status>) -> Result<A, Status> {
+    Outgoing::of_unary(response.map_err(to_outer_error)?).into_message().await
 }
 
 /// etcd reports the error of an inner request as `Unknown`. `Unavailable` is kept, so that clients can retry.

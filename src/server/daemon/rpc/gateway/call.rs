@@ -2,25 +2,27 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, Method, Request, Uri, Version};
-use http_body_util::{BodyStream, StreamBody};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::codec::{DecodeBuf, Decoder};
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::encode::{self, Envelope};
 use super::metadata::{self, Metadata};
+use super::receive::Receiver;
 use super::split::Splitter;
 use super::table::Route;
 use super::{Options, decode};
+use crate::rpc::encoding::KeyCount;
+use crate::rpc::reads::{Budget, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
 
 /// Larger messages are converted on the blocking pool.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -28,6 +30,10 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 const CONVERSIONS_MAX: usize = 4;
 /// If more input follows a unary request, the connection is closed instead of reused.
 const DISCARD_BYTES_MAX: usize = 16 << 20;
+/// The memory of a decoded key-value, without its data.
+const DECODED_KEY_BYTES: usize = 768;
+/// JSON that the HTTP server has queued cannot be evicted, so the wait for its memory is limited.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A gRPC frame that holds a message with default values.
 const EMPTY_FRAME: Bytes = Bytes::from_static(&[0; 5]);
 
@@ -37,12 +43,14 @@ pub(super) struct Gateway {
     pub(super) options: Options,
     grpc: Router,
     calls: Arc<Semaphore>,
+    memory: Budget,
 }
 
 impl Gateway {
     pub(super) fn new(grpc: Router, options: Options) -> Gateway {
         let limit = if options.calls_max == 0 { usize::MAX } else { options.calls_max as usize };
-        Gateway { options, grpc, calls: Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS))) }
+        let memory = Budget::new(options.memory_bytes, RESPONSE_STALL_TIMEOUT);
+        Gateway { options, grpc, memory, calls: Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS))) }
     }
 
     /// Returns the size limit for one JSON request, which allows for base64 and field names.
@@ -77,13 +85,13 @@ impl Gateway {
             started = start => started,
             status = &mut interrupted => return Err(status),
         };
-        let messages = match Status::from_header_map(&head.headers) {
-            None => {
-                Streaming::new_response(RawDecoder, cooperative(body), head.status, None, Some(usize::MAX))
-            }
-            Some(status) if status.code() == Code::Ok => Streaming::new_empty(RawDecoder, body),
-            Some(status) => return Err(status),
-        };
+        if let Some(status) =
+            Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok)
+        {
+            return Err(status);
+        }
+        let keys = head.extensions.get().map_or(0, |KeyCount(keys)| *keys);
+        let messages = Messages { route, receiver: Receiver::new(body), memory: self.memory.clone(), keys };
         Ok(Reply {
             headers: metadata::response_headers(&head.headers),
             route,
@@ -165,32 +173,31 @@ impl Input {
 pub(super) struct Reply {
     pub(super) headers: HeaderMap,
     route: &'static Route,
-    messages: Streaming<Bytes>,
+    messages: Messages,
     interrupted: BoxFuture<'static, Status>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Reply {
     /// Returns the next message. Must not be called again after an error.
-    pub(super) async fn next_json(&mut self) -> Result<Option<String>, Status> {
+    pub(super) async fn next_json(&mut self) -> Result<Option<Bytes>, Status> {
         tokio::task::consume_budget().await;
-        let message = tokio::select! {
+        tokio::select! {
             biased;
-            status = &mut self.interrupted => return Err(status),
-            message = self.messages.message() => message?,
-        };
-        let Some(message) = message else { return Ok(None) };
-        let route = self.route;
-        convert(message.len(), move || encode::message(&route.method, message)).await.map(Some)
+            status = &mut self.interrupted => Err(status),
+            json = self.messages.next_json() => json,
+        }
     }
 
     /// Returns the remaining messages, followed by the error if the call fails.
-    pub(super) fn into_stream(self) -> BoxStream<'static, String> {
+    pub(super) fn into_stream(self) -> BoxStream<'static, Bytes> {
         let envelope = Envelope::of(&self.route.method);
         let results = stream::try_unfold(self, |mut reply| async move {
             reply.next_json().await.map(|json| json.map(|json| (json, reply)))
         });
-        results.map(move |result| result.unwrap_or_else(|status| encode::error(&status, envelope))).boxed()
+        results
+            .map(move |result| result.unwrap_or_else(|status| encode::error(&status, envelope).into()))
+            .boxed()
     }
 }
 
@@ -211,26 +218,49 @@ async fn convert<T: Send + 'static>(
     task.await.map_err(|error| Status::internal(format!("JSON conversion failed: {error}")))?
 }
 
-/// Yields between the parts of a large response, because no socket applies backpressure to an in-process call.
-fn cooperative(body: Body) -> Body {
-    let frames = BodyStream::new(body).then(|frame| async move {
-        let bytes = frame.as_ref().ok().and_then(|frame| frame.data_ref()).map_or(0, Bytes::len);
-        if bytes > INLINE_BYTES_MAX {
-            tokio::task::yield_now().await;
-        }
-        frame
-    });
-    Body::new(StreamBody::new(frames.fuse()))
+/// Converts a call's responses within the gateway's memory budget.
+struct Messages {
+    route: &'static Route,
+    receiver: Receiver,
+    memory: Budget,
+    /// The number of key-values in a unary response.
+    keys: usize,
 }
 
-/// Leaves messages encoded, so that large ones can be decoded off the API thread.
-struct RawDecoder;
+impl Messages {
+    async fn next_json(&mut self) -> Result<Option<Bytes>, Status> {
+        let Some(length) = self.receiver.next_length().await? else { return Ok(None) };
+        let mut reservation =
+            if length > SMALL_BYTES { self.reserve(length).await? } else { Reservation::default() };
+        let (message, route) = (self.receiver.read(length).await?, self.route);
+        convert(length, move || {
+            let text = encode::message(&route.method, message)?;
+            reservation.shrink_to(text.len());
+            Ok(Some(Bytes::from_owner(Json { text, _reservation: reservation })))
+        })
+        .await
+    }
 
-impl Decoder for RawDecoder {
-    type Item = Bytes;
-    type Error = Status;
+    async fn reserve(&mut self, length: usize) -> Result<Reservation, Status> {
+        let (method, bytes) = (&self.route.method, 3 * length + self.keys * DECODED_KEY_BYTES);
+        // Any other call may have been applied, and its handler has already limited its size.
+        if method.is_server_streaming() || method.name() == "Range" {
+            self.memory.check(bytes, "request fewer keys or use gRPC")?;
+        }
+        tokio::time::timeout(MEMORY_TIMEOUT, self.memory.reserve(bytes)).await.map_err(|_| {
+            Status::unavailable("kvorum: timed out waiting for memory that slow gateway clients hold")
+        })
+    }
+}
 
-    fn decode(&mut self, source: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(source.copy_to_bytes(source.remaining())))
+/// A response that holds its reservation until it has been written to the socket.
+struct Json {
+    text: String,
+    _reservation: Reservation,
+}
+
+impl AsRef<[u8]> for Json {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
     }
 }

@@ -8,6 +8,7 @@ mod call;
 mod decode;
 mod encode;
 mod metadata;
+mod receive;
 mod split;
 mod table;
 mod websocket;
@@ -42,6 +43,8 @@ pub(super) struct Options {
     pub(super) message_bytes_max: usize,
     /// The limit on concurrent calls by all gateway clients together, as in etcd. Zero means no limit.
     pub(super) calls_max: u32,
+    /// The memory that large JSON responses share.
+    pub(super) memory_bytes: Option<usize>,
     /// Ends all streams when cancelled.
     pub(super) draining: CancellationToken,
     /// Returns whether a certificate's common name currently identifies a gRPC user. The gateway accepts only

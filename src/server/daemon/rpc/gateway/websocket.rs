@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
+use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code};
 use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -57,8 +57,16 @@ fn browser_token(headers: &HeaderMap) -> Option<HeaderValue> {
         values.flat_map(move |value| value.split(separator)).map(str::trim)
     };
     let cookie = items(header::COOKIE, ';').find_map(|cookie| cookie.strip_prefix("token="));
+    let cookie = cookie.filter(|_| is_same_origin(headers));
     let protocol = items(header::SEC_WEBSOCKET_PROTOCOL, ',').skip_while(|item| *item != BEARER).nth(1);
     HeaderValue::from_str(cookie.or(protocol)?.trim_matches('"')).ok()
+}
+
+/// A browser also sends its cookies when another site's page opens the socket, and CORS does not apply.
+fn is_same_origin(headers: &HeaderMap) -> bool {
+    let Some(origin) = headers.get(header::ORIGIN) else { return true };
+    let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    authority.zip(headers.get(header::HOST)).is_some_and(|((_, authority), host)| host == authority)
 }
 
 async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata, socket: WebSocket) {
@@ -67,9 +75,11 @@ async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata,
     let input = gateway.input(route, ReceiverStream::new(chunks).map(Ok).boxed());
     let send = async {
         let mut responses = call(&gateway, route, metadata, input).await;
-        while let Some(mut json) = responses.next().await {
-            json.truncate(json.trim_end().len());
-            sink.send(Message::text(json)).await?;
+        while let Some(json) = responses.next().await {
+            let json =
+                Utf8Bytes::try_from(json.slice(..json.trim_ascii_end().len())).map_err(axum::Error::new)?;
+            // The clone keeps the memory reserved until the message is flushed.
+            sink.send(Message::Text(json.clone())).await?;
         }
         Ok::<_, axum::Error>(())
     };
@@ -95,14 +105,14 @@ async fn call(
     route: &'static Route,
     metadata: Metadata,
     mut input: Input,
-) -> BoxStream<'static, String> {
+) -> BoxStream<'static, Bytes> {
     let result = match input.next_frame().await {
         Ok(first) => gateway.call(route, metadata, input.into_body(first)).await,
         Err(status) => Err(status),
     };
     match result {
         Ok(reply) => reply.into_stream(),
-        Err(status) => stream::iter([encode::error(&status, Envelope::of(&route.method))]).boxed(),
+        Err(status) => stream::iter([encode::error(&status, Envelope::of(&route.method)).into()]).boxed(),
     }
 }
 
@@ -118,4 +128,21 @@ async fn receive(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_origin_cannot_use_the_token_cookie() {
+        for (origin, accepted) in
+            [("https://db:2379", true), ("https://db", false), ("https://other:2379", false), ("null", false)]
+        {
+            let headers = [(header::HOST, "db:2379"), (header::COOKIE, "token=t"), (header::ORIGIN, origin)];
+            let headers =
+                HeaderMap::from_iter(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+            assert_eq!(browser_token(&headers).is_some(), accepted, "{origin}");
+        }
+    }
 }

@@ -1,0 +1,215 @@
+//! A number of bytes that concurrent responses share.
+//!
+//! A response reserves its memory before it allocates it, and waits if the budget is used up. Memory that only
+//! waits for a client is [`Evictable`], so a stalled client cannot block the others for long.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+
+use super::{SMALL_BYTES, in_task};
+
+/// The default has no limit.
+#[derive(Clone, Default)]
+pub(in crate::rpc) struct Budget(Option<Arc<Pool>>);
+
+struct Pool {
+    /// Three quarters of the budget, so that one large response leaves space for small ones.
+    reservation_max: usize,
+    stall_timeout: Duration,
+    free: Mutex<usize>,
+    released: Notify,
+    /// Orders the waiters.
+    turn: tokio::sync::Mutex<()>,
+    /// The bytes that the first waiter needs, as long as it waits.
+    awaited: Mutex<Weak<usize>>,
+    evictable: Mutex<Vec<Weak<dyn Evict>>>,
+}
+
+impl Budget {
+    /// While a reservation waits, values that have not been used for `stall_timeout` are evicted.
+    pub(in crate::rpc) fn new(bytes: Option<usize>, stall_timeout: Duration) -> Self {
+        Budget(bytes.map(|bytes| {
+            Arc::new(Pool {
+                reservation_max: bytes / 4 * 3,
+                stall_timeout,
+                free: Mutex::new(bytes),
+                released: Notify::new(),
+                turn: Default::default(),
+                awaited: Mutex::default(),
+                evictable: Mutex::default(),
+            })
+        }))
+    }
+
+    pub(in crate::rpc) fn is_limited(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Fails if `bytes` can never be reserved. `advice` says what the client can do instead.
+    pub(in crate::rpc) fn check(&self, bytes: usize, advice: &str) -> Result<(), Status> {
+        match &self.0 {
+            Some(pool) if bytes > pool.reservation_max => Err(Status::resource_exhausted(format!(
+                "kvorum: the response needs about {} MiB of memory, but this member's memory limit allows {} MiB; \
+                 {advice}, or raise the limit",
+                bytes.div_ceil(1 << 20),
+                pool.reservation_max >> 20,
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reserves without waiting. A small amount is always granted, and is not counted.
+    pub(in crate::rpc) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+        let Some(pool) = self.0.as_ref().filter(|_| bytes > SMALL_BYTES) else {
+            return Some(Reservation::default());
+        };
+        // Only a much smaller reservation may overtake a waiter.
+        let awaited = pool.awaited.lock().upgrade();
+        awaited.is_none_or(|awaited| bytes <= *awaited / 4).then(|| pool.take(bytes))?
+    }
+
+    /// Waits for `bytes`, or for the largest possible reservation if that is less.
+    pub(in crate::rpc) async fn reserve(&self, bytes: usize) -> Reservation {
+        match (self.try_reserve(bytes), &self.0) {
+            (None, Some(pool)) => {
+                in_task(Arc::clone(pool).wait(bytes).map(Ok).boxed()).await.unwrap_or_default()
+            }
+            (reservation, _) => reservation.unwrap_or_default(),
+        }
+    }
+}
+
+impl Pool {
+    fn take(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        let (mut free, bytes) = (self.free.lock(), bytes.min(self.reservation_max));
+        *free = free.checked_sub(bytes)?;
+        Some(Reservation { pool: Some(Arc::clone(self)), bytes })
+    }
+
+    async fn wait(self: Arc<Self>, bytes: usize) -> Reservation {
+        let _turn = self.turn.lock().await;
+        let awaited = Arc::new(bytes.min(self.reservation_max));
+        *self.awaited.lock() = Arc::downgrade(&awaited);
+        loop {
+            if let Some(reservation) = self.take(bytes) {
+                return reservation;
+            }
+            if !self.evict_one() {
+                let _ = timeout(self.stall_timeout / 4, self.released.notified()).await;
+            }
+        }
+    }
+
+    fn evict_one(&self) -> bool {
+        self.evictable
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .any(|slot| slot.evict_if_unused(self.stall_timeout))
+    }
+}
+
+/// Returns its bytes to the budget when it is dropped.
+#[derive(Default)]
+pub(in crate::rpc) struct Reservation {
+    pool: Option<Arc<Pool>>,
+    bytes: usize,
+}
+
+impl Reservation {
+    pub(in crate::rpc) fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    pub(in crate::rpc) fn shrink_to(&mut self, bytes: usize) {
+        if let Some(pool) = self.pool.as_ref().filter(|_| bytes < self.bytes) {
+            *pool.free.lock() += self.bytes - bytes;
+            self.bytes = bytes;
+            pool.released.notify_one();
+        }
+    }
+
+    /// Ties the reservation to the value that occupies its memory.
+    pub(super) fn hold<T: Send + 'static>(self, value: T) -> Evictable<T> {
+        let pool = self.pool.clone();
+        let slot = Arc::new(Mutex::new(Some(Held { value, used: Instant::now(), _reservation: self })));
+        if let Some(pool) = pool {
+            let mut evictable = pool.evictable.lock();
+            evictable.retain(|slot| slot.strong_count() > 0);
+            evictable.push(Arc::downgrade(&slot) as Weak<dyn Evict>);
+        }
+        Evictable(slot)
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+/// A value that its budget drops if it lies unused while another reservation waits.
+pub(super) struct Evictable<T>(Arc<Mutex<Option<Held<T>>>>);
+
+struct Held<T> {
+    value: T,
+    used: Instant,
+    _reservation: Reservation,
+}
+
+impl<T: Clone> Evictable<T> {
+    /// Returns the value unless it has been evicted. The caller must not keep it while it waits for a client.
+    pub(super) fn get(&self) -> Option<T> {
+        let mut slot = self.0.lock();
+        let held = slot.as_mut()?;
+        held.used = Instant::now();
+        Some(held.value.clone())
+    }
+}
+
+trait Evict: Send + Sync {
+    fn evict_if_unused(&self, duration: Duration) -> bool;
+}
+
+impl<T: Send> Evict for Mutex<Option<Held<T>>> {
+    fn evict_if_unused(&self, duration: Duration) -> bool {
+        self.lock().take_if(|held| held.used.elapsed() >= duration).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[tokio::test]
+    async fn a_waiter_is_overtaken_only_by_much_smaller_reservations() {
+        let budget = Budget::new(Some(16 * MIB), Duration::from_secs(3600));
+        let held = budget.reserve(8 * MIB).await.hold(1);
+        let mut waiter = budget.reserve(100 * MIB).boxed();
+        assert!((&mut waiter).now_or_never().is_none());
+        tokio::task::yield_now().await;
+        assert_eq!(held.get(), Some(1));
+        assert!(budget.try_reserve(4 * MIB).is_none());
+        assert!(budget.try_reserve(MIB).is_some());
+        drop(held);
+        assert_eq!(waiter.await.bytes, 12 * MIB);
+        assert!(budget.try_reserve(12 * MIB).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_waiter_evicts_only_as_much_as_it_needs() {
+        let budget = Budget::new(Some(16 * MIB), Duration::from_millis(1));
+        let held = [1, 2].map(|value| budget.try_reserve(8 * MIB).unwrap().hold(value));
+        assert!(budget.try_reserve(SMALL_BYTES).is_some());
+        budget.reserve(MIB).await;
+        assert_eq!(held.map(|held| held.get()), [None, Some(2)]);
+    }
+}

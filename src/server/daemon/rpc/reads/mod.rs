@@ -1,0 +1,168 @@
+//! Bounds the memory of responses, and keeps long scans and disk reads off the API threads.
+//!
+//! A range or a watch response is first planned: its entries are found, but its values are not read (`lazy`). It
+//! is then loaded piece by piece as the client receives it (`transfer`). Plans, large values and responses that
+//! must be built in memory take their bytes from a `budget`.
+
+mod budget;
+mod lazy;
+mod transfer;
+
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_state::mvcc::{Store, TxnOp};
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+pub(super) use self::budget::{Budget, Reservation};
+pub(super) use self::lazy::{LazyMessage, event_len, kvs_len};
+pub(super) use self::transfer::{Frames, send_encoded};
+use super::{Limits, status};
+
+/// A response up to this size takes nothing from a budget, so it never waits for memory.
+pub(super) const SMALL_BYTES: usize = 64 << 10;
+/// The size of the frames of a large response, and of HTTP/2's send buffer for each stream.
+pub(crate) const FRAME_BYTES: usize = 32 << 10;
+/// Evicting a response fails its call.
+pub(super) const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Evicting a piece only costs another read.
+const PIECE_STALL_TIMEOUT: Duration = Duration::from_millis(100);
+const DISK_READS_MAX: usize = 16;
+
+/// The parts of the member's memory limit. `None` means no limit.
+impl Limits {
+    fn memory_share(&self, divisor: u64) -> Option<usize> {
+        self.memory_bytes.map(|bytes| usize::try_from(bytes / divisor).unwrap_or(usize::MAX))
+    }
+
+    /// A budget that can refuse a response must admit an event with the largest value and its previous value.
+    fn refusing_share(&self, divisor: u64) -> Option<usize> {
+        self.memory_share(divisor).map(|bytes| bytes.max(self.message_bytes_max().saturating_mul(8)))
+    }
+
+    pub(super) fn watch_queue_bytes(&self) -> Option<usize> {
+        self.memory_share(16)
+    }
+
+    pub(super) fn gateway_bytes(&self) -> Option<usize> {
+        self.refusing_share(16)
+    }
+}
+
+/// Messages to send, and what else their search has found.
+pub(super) type Plan<T> = (Vec<LazyMessage>, T);
+
+pub(super) struct Reads {
+    store: Store,
+    /// For plans, and for responses that are built in memory.
+    responses: Budget,
+    /// For the large values that transfers are sending.
+    pieces: Budget,
+    /// Limits long scans, because a plan is counted only when it is complete.
+    scans: Arc<Semaphore>,
+    disk_reads: Arc<Semaphore>,
+}
+
+impl Reads {
+    pub(super) fn new(store: Store, limits: &Limits) -> Arc<Self> {
+        let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let scans = limits.memory_share(128 << 20).map_or(cpus, |scans| scans.clamp(1, cpus));
+        Arc::new(Reads {
+            store,
+            responses: Budget::new(limits.refusing_share(8), RESPONSE_STALL_TIMEOUT),
+            pieces: Budget::new(limits.memory_share(16), PIECE_STALL_TIMEOUT),
+            scans: Arc::new(Semaphore::new(scans)),
+            disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+        })
+    }
+
+    /// Reserves the memory for building the response to `op`. Fails if it can never fit.
+    pub(super) async fn admit(&self, op: &TxnOp) -> Result<Reservation, Status> {
+        if !self.responses.is_limited() {
+            return Ok(Reservation::default());
+        }
+        let bytes = match self.store.try_estimate_response(op) {
+            Some(bytes) => bytes,
+            None => {
+                let (store, op) = (self.store.clone(), op.clone());
+                Box::pin(run_blocking(&self.scans, move || Ok(store.estimate_response(&op)))).await?
+            }
+        };
+        self.responses.check(bytes, "use a smaller key range or a plain Range request")?;
+        Ok(self.responses.reserve(bytes).await)
+    }
+
+    /// Runs an admitted read that may wait for the disk.
+    pub(super) async fn load<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        run_blocking(&self.disk_reads, read).await
+    }
+
+    /// Sends a plan that is too small to be counted.
+    pub(super) fn send(self: &Arc<Self>, messages: Vec<LazyMessage>) -> Frames {
+        transfer::send_lazy(Arc::clone(self), messages, Reservation::default())
+    }
+
+    /// Runs a long search and sends its plan. If `reservation` is empty and the plan does not fit, the plan is
+    /// dropped, and the search runs again when the memory is free.
+    pub(super) async fn search_and_send<T: Send + 'static>(
+        self: Arc<Self>,
+        mut reservation: Reservation,
+        search: impl Fn() -> Result<Plan<T>, Status> + Send + Sync + 'static,
+    ) -> Result<(Frames, T), Status> {
+        let search = Arc::new(search);
+        loop {
+            let (this, search) = (Arc::clone(&self), Arc::clone(&search));
+            match run_blocking(&self.scans, move || Ok(this.try_send(search()?, reservation))).await? {
+                Ok(sending) => return Ok(sending),
+                Err(bytes) => reservation = self.responses.reserve(bytes).await,
+            }
+        }
+    }
+
+    /// Fails with the size of a plan that does not fit.
+    fn try_send<T>(
+        self: Arc<Self>,
+        (messages, found): Plan<T>,
+        mut reservation: Reservation,
+    ) -> Result<(Frames, T), usize> {
+        let bytes: usize = messages.iter().map(LazyMessage::memory_bytes).sum();
+        if reservation.is_empty() || bytes <= SMALL_BYTES {
+            reservation = self.responses.try_reserve(bytes).ok_or(bytes)?;
+        }
+        reservation.shrink_to(bytes);
+        Ok((transfer::send_lazy(self, messages, reservation), found))
+    }
+}
+
+/// Runs `work` on the blocking pool. It keeps its permit even if the call is cancelled.
+async fn run_blocking<T: Send + 'static>(
+    permits: &Arc<Semaphore>,
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    let run = |permit| async move {
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        task.await.unwrap_or_else(|_| Err(status::broken("reading the store")))
+    };
+    let permits = Arc::clone(permits);
+    match Arc::clone(&permits).try_acquire_owned() {
+        Ok(permit) => run(Ok(permit)).await,
+        Err(_) => in_task(async move { run(permits.acquire_owned().await).await }).await,
+    }
+}
+
+/// Runs a future that waits in a shared queue. A response stream is not polled while its client stalls, so it
+/// would otherwise block the queue when its turn comes.
+pub(super) async fn in_task<T: Send + 'static>(
+    future: impl Future<Output = Result<T, Status>> + Send + 'static,
+) -> Result<T, Status> {
+    AbortOnDropHandle::new(tokio::spawn(future)).await.unwrap_or_else(|_| Err(status::stopped()))
+}

@@ -1,0 +1,40 @@
+//! The runtime that serves clients. Raft has its own thread.
+//!
+//! One thread costs the least CPU per request. With more, tokio's work-stealing scheduler also spreads the calls of
+//! a single connection. The threads form one runtime, so Raft still delivers a batch of results with one wake-up.
+
+use std::io;
+use std::num::NonZero;
+
+use tokio::runtime::{Builder, Runtime};
+
+/// Raft applies writes on one thread, which limits the use of more.
+const DEFAULT_THREADS_MAX: usize = 8;
+
+/// Builds the runtime for [`run`](super::run()). Zero `threads` selects a number that suits the available CPUs.
+pub fn api_runtime(threads: usize) -> io::Result<Runtime> {
+    // This respects the cgroup's CPU quota and the affinity mask.
+    let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
+    match if threads == 0 { default_threads(cpus) } else { threads } {
+        1 => Builder::new_current_thread().enable_all().build(),
+        threads => {
+            Builder::new_multi_thread().worker_threads(threads).thread_name("api").enable_all().build()
+        }
+    }
+}
+
+/// Leaves half of the CPUs to Raft, the WAL and the storage engine.
+fn default_threads(cpus: usize) -> usize {
+    cpus.div_ceil(2).min(DEFAULT_THREADS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_thread_count_follows_the_cpus_unless_it_is_set() {
+        assert_eq!([1, 2, 3, 4, 8, 64].map(default_threads), [1, 1, 2, 2, 4, 8]);
+        assert_eq!(api_runtime(3).unwrap().metrics().num_workers(), 3);
+    }
+}

@@ -1,0 +1,55 @@
+//! The events of one revision, shared by the streams that queue them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::BytesMut;
+use kvorum_core::types::Revision;
+
+use crate::mvcc::{Event, KeyValue};
+
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) revision: Revision,
+    pub(super) events: Box<[Event]>,
+    /// The memory that the events take.
+    pub(super) bytes: usize,
+    /// This batch's part of `total`.
+    charged: usize,
+    total: Arc<AtomicUsize>,
+}
+
+impl Batch {
+    pub(super) fn size_of(events: &[Event]) -> usize {
+        size_of_val(events)
+            + events.iter().map(|event| event.kv.key.len() + event.kv.value.len()).sum::<usize>()
+    }
+
+    /// Adds `charged` to `total` until the batch is dropped. Copies the keys and values, because they may be
+    /// slices of much larger buffers.
+    pub(super) fn new(
+        revision: Revision,
+        events: &[Event],
+        charged: usize,
+        total: &Arc<AtomicUsize>,
+    ) -> Self {
+        let bytes = Self::size_of(events);
+        let mut buffer = BytesMut::with_capacity(bytes - size_of_val(events));
+        let mut copy = |data: &[u8]| {
+            buffer.extend_from_slice(data);
+            buffer.split().freeze()
+        };
+        let events = events.iter().map(|Event { kind, kv }| Event {
+            kind: *kind,
+            kv: KeyValue { key: copy(&kv.key), value: copy(&kv.value), ..*kv },
+        });
+        total.fetch_add(charged, Ordering::Relaxed);
+        Batch { revision, events: events.collect(), bytes, charged, total: Arc::clone(total) }
+    }
+}
+
+impl Drop for Batch {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.charged, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,220 @@
+//! Large responses under a memory limit, and several API threads.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use kvorum::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvorum::proto::etcdserverpb::{
+    self as pb, kv_client::KvClient, request_op::Request, watch_client::WatchClient,
+};
+use prost::Message;
+use serde_json::json;
+use tonic::transport::Channel;
+use tonic::{Code, Streaming};
+
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::gateway::{Gateway, base64, lines};
+use crate::common::history;
+use crate::common::load::{Load, PREFIX, events};
+use crate::common::member::{Member, PATIENCE};
+use crate::prefix_request;
+
+const LIMIT: Duration = Duration::from_secs(90);
+const KEYS: usize = 40;
+
+/// Values are empty, share a frame, or take many frames. Together they have 10 MB.
+fn value(index: usize) -> Bytes {
+    vec![u8::MAX - index as u8; [1_000_000, 0, 100, 20_000][index % 4]].into()
+}
+
+/// The small window makes an unread stream stall at once.
+async fn connect(member: &Member) -> Channel {
+    let endpoint = Channel::from_shared(member.client_url.clone()).unwrap();
+    endpoint.initial_stream_window_size(128 << 10).connect().await.unwrap()
+}
+
+async fn kv_client(member: &Member) -> KvClient<Channel> {
+    KvClient::new(connect(member).await).max_decoding_message_size(usize::MAX)
+}
+
+async fn start_filled(bench: &Bench, memory_bytes: i64) -> (Member, KvClient<Channel>) {
+    let flags = vec![format!("--kvorum-memory-limit-bytes={memory_bytes}")];
+    let member = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await.members.remove(0);
+    let mut kv = kv_client(&member).await;
+    for index in 0..KEYS {
+        kv.put(pb::PutRequest {
+            key: format!("k{index:02}").into(),
+            value: value(index),
+            ..Default::default()
+        })
+        .await
+        .unwrap();
+    }
+    (member, kv)
+}
+
+async fn watch_with_prev_kv(
+    member: &Member,
+    start_revision: i64,
+    fragment: bool,
+) -> Streaming<pb::WatchResponse> {
+    let pb::RangeRequest { key, range_end, .. } = prefix_request("k");
+    let create = pb::WatchCreateRequest {
+        key,
+        range_end,
+        start_revision,
+        fragment,
+        prev_kv: true,
+        ..Default::default()
+    };
+    let request =
+        pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
+    let mut client = WatchClient::new(connect(member).await).max_decoding_message_size(usize::MAX);
+    let mut responses = client.watch(stream::iter([request])).await.unwrap().into_inner();
+    assert!(responses.message().await.unwrap().unwrap().created);
+    responses
+}
+
+fn delete_all(prev_kv: bool) -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv }
+}
+
+fn txn(requests: impl IntoIterator<Item = Request>) -> pb::TxnRequest {
+    let success = requests.into_iter().map(|request| pb::RequestOp { request: Some(request) }).collect();
+    pb::TxnRequest { success, ..Default::default() }
+}
+
+fn sorted(prefix: &str, target: SortTarget, order: SortOrder) -> pb::RangeRequest {
+    pb::RangeRequest { sort_target: target.into(), sort_order: order.into(), ..prefix_request(prefix) }
+}
+
+fn peak_memory_mib(member: &Member) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", member.running().pid())).unwrap();
+    status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse::<u64>().unwrap()
+        >> 10
+}
+
+#[test]
+fn stalled_readers_take_little_memory_block_nobody_and_lose_nothing() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (member, mut kv) = start_filled(bench, 128 << 20).await;
+        let before = peak_memory_mib(&member);
+        let (mut ranges, mut watches) = (Vec::new(), Vec::new());
+        for index in 0..20 {
+            let request = sorted("k", SortTarget::Mod, SortOrder::None);
+            ranges.push(kv_client(&member).await.range_stream(request).await.unwrap().into_inner());
+            watches.push(watch_with_prev_kv(&member, 0, index == 1).await);
+        }
+        let responses =
+            join_all((0..8).map(async |_| kv.clone().range(prefix_request("k")).await.unwrap().into_inner()))
+                .await;
+        let expected = &responses[0];
+        assert!(expected.kvs.iter().map(|kv| kv.value.clone()).eq((0..KEYS).map(value)));
+        assert!(responses.iter().all(|response| response == expected));
+
+        let revision =
+            kv.delete_range(delete_all(false)).await.unwrap().into_inner().header.unwrap().revision;
+        watches.insert(2, watch_with_prev_kv(&member, revision, false).await);
+        for (watch, is_fragmented) in watches.iter_mut().zip([false, true, false]) {
+            let mut previous = Vec::new();
+            while previous.len() < KEYS {
+                let response = watch.message().await.unwrap().unwrap();
+                assert_eq!(response.encoded_len() < 2 << 20, is_fragmented);
+                previous.extend(response.events.into_iter().map(|event| event.prev_kv.unwrap()));
+                assert_eq!(response.fragment, previous.len() < KEYS);
+            }
+            assert!(previous == expected.kvs);
+        }
+
+        kv.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        assert!(ranges[0].message().await.unwrap().unwrap().range_response.as_ref() == Some(expected));
+        let growth = peak_memory_mib(&member).saturating_sub(before);
+        assert!(growth < 100, "490 MB of responses took {growth} MiB");
+    });
+}
+
+#[test]
+fn a_response_that_cannot_stream_is_refused_only_if_it_cannot_fit() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (member, mut kv) = start_filled(bench, 128 << 20).await;
+        let read = |prefix| Request::RequestRange(prefix_request(prefix));
+        for error in [
+            kv.range(sorted("k", SortTarget::Value, SortOrder::Ascend)).await.err(),
+            kv.txn(txn([read("k")])).await.err(),
+            kv.txn(txn(vec![read("k00"); 20])).await.err(),
+            kv.txn(txn([read("k"), Request::RequestDeleteRange(delete_all(false))])).await.err(),
+            kv.delete_range(delete_all(true)).await.err(),
+        ] {
+            let error = error.expect("the request is refused");
+            assert_eq!(error.code(), Code::ResourceExhausted);
+            assert!(error.message().contains("memory limit allows 12 MiB"), "{error}");
+        }
+        let page = kv.range(pb::RangeRequest { limit: 2, ..prefix_request("k") }).await.unwrap().into_inner();
+        assert_eq!((page.kvs.len(), page.count, page.more), (2, KEYS as i64, true));
+
+        // Each of these fits, but not all at once.
+        let gateway = Gateway::new(&member.client_url);
+        let post = |end| {
+            gateway.send(
+                http::Method::POST,
+                "/v3/kv/range",
+                json!({"key": base64("k"), "range_end": base64(end)}),
+            )
+        };
+        join_all((0..4).map(async |_| {
+            assert!(kv.clone().txn(txn([read("k0")])).await.unwrap().get_ref().encoded_len() > 3_000_000);
+            let kvs = kv
+                .clone()
+                .range(sorted("k0", SortTarget::Value, SortOrder::Ascend))
+                .await
+                .unwrap()
+                .into_inner()
+                .kvs;
+            assert!(kvs.len() == 10 && kvs.is_sorted_by_key(|kv| kv.value.clone()));
+            let text: String = lines(post("k05").await.into_body()).collect().await;
+            assert!(text.ends_with(r#""count":"5"}"#), "{text:.300}");
+        }))
+        .await;
+        assert_eq!(post("l").await.status(), 429);
+    });
+}
+
+#[test]
+fn nothing_is_refused_without_a_memory_limit() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (_member, mut kv) = start_filled(bench, -1).await;
+        let deleted = kv.delete_range(delete_all(true)).await.unwrap().into_inner();
+        assert!(deleted.prev_kvs.into_iter().map(|kv| kv.value).eq((0..KEYS).map(value)));
+    });
+}
+
+#[test]
+fn several_api_threads_keep_the_history_consistent_across_a_graceful_restart() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        const END: &str = "load/~end";
+        let flags = vec!["--kvorum-api-threads=4".to_owned()];
+        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", cluster.members[0].running().pid())).unwrap();
+        let names = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
+        assert!(names.filter(|name| name.trim() == "api").count() >= 4);
+
+        let client = cluster.client();
+        let watcher = tokio::spawn(async move { events(&client, PREFIX, 1, |event| event.key == END).await });
+        let load = Load::start(&cluster, 8);
+        load.progress(100, PATIENCE).await;
+        let leader = cluster.leadership().await.leader;
+        cluster.members[leader].stop().await;
+        assert!(!cluster.members[leader].log_text().contains("did not finish in time"));
+        cluster.start().await;
+        load.progress(100, PATIENCE).await;
+
+        let calls = load.stop().await;
+        cluster.put(END, "end").await;
+        let seen = watcher.await.unwrap();
+        history::order_of_events(&seen).unwrap_or_else(|error| panic!("{error}"));
+        history::judge(&calls, &seen[..seen.len() - 1]).unwrap_or_else(|error| panic!("{error}"));
+    });
+}
