@@ -34,6 +34,8 @@ pub(super) fn scan(fs: &dyn Fs, folder: &Path) -> Result<Scan, Error> {
 
 /// Removes what is not part of the log, and says what is.
 pub(super) fn tidy(fs: &dyn Fs, folder: &Path) -> io::Result<Files> {
+    // A killed process may have left a rename unsynced. A power loss must not undo it after a spare is overwritten.
+    fs.sync_folder(folder)?;
     let files = files(fs, folder)?;
     files.unnamed.iter().chain(&files.void).try_for_each(|path| fs.remove(path))?;
     if let Some(marker) = &files.marker {
