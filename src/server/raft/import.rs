@@ -4,13 +4,15 @@
 //! checkpoint, so the leader sends a snapshot to every member that joins later.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, Term};
 use kvorum_state::apply::Image;
+use kvorum_state::engine::write_checkpoint;
 use kvorum_storage::Checkpoints;
+use kvorum_storage::segments::Segments;
 use kvorum_storage::wal::{Options, Record, Wal};
 
 use super::types::{LogId, Membership, RaftTerm, StoredMembership, client_index};
@@ -22,15 +24,20 @@ fn imported_position() -> LogId {
 }
 
 /// Durably writes `image` to the directory `snap` as the first checkpoint of a cluster of these voters.
-pub fn write_imported_checkpoint(snap: &Path, image: Image, voters: &[Member]) -> io::Result<()> {
+/// `segments` must be the ones in `snap` that the image was loaded into.
+pub fn write_imported_checkpoint(
+    snap: &Path,
+    segments: &Segments,
+    image: Image,
+    voters: &[Member],
+) -> io::Result<()> {
     let last = imported_position();
     let nodes: BTreeMap<_, _> = voters.iter().map(|voter| (voter.id, voter.clone())).collect();
     let meta = codec::checkpoint_meta(&last, &StoredMembership::new(Some(last), Membership::from(nodes)));
     let (index, term) = (LogIndex(client_index(Some(last))), Term(last.leader_id.term.0));
-    let mut writer = Checkpoints::open(snap, 0)?.create(checkpoint::position(&last), &meta)?;
-    image.into_checkpoint(index, term, voters.to_vec()).write_to(&mut writer)?;
-    writer.flush()?;
-    writer.finish().map(drop)
+    let state = image.into_checkpoint(index, term, voters.to_vec());
+    write_checkpoint(&Checkpoints::open(snap, 0)?, segments, checkpoint::position(&last), &meta, &state)
+        .map(drop)
 }
 
 /// Durably starts the log after the imported checkpoint. May be repeated until Raft has started.

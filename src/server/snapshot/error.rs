@@ -11,6 +11,8 @@ use crate::schema::STORAGE_VERSION;
 pub enum Error {
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error("cannot store the values: {0}")]
+    Spill(io::Error),
     #[error("invalid database: not an etcd snapshot; create one with etcdctl snapshot save")]
     NotASnapshot,
     #[error("snapshot is truncated: it has {found} of at least {expected} bytes; copy or save it again")]

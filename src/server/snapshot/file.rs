@@ -4,11 +4,16 @@ use std::io::{BufRead, Read};
 use std::path::Path;
 
 use kvorum_core::types::Revision;
+use kvorum_storage::segments::Segments;
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use crate::bbolt::Database;
+use crate::import::load_into;
 use crate::source::FileSource;
-use crate::{Error, FileError, HashKv, Progress, Snapshot, Source, Status, load};
+use crate::{Error, FileError, HashKv, Progress, Snapshot, Source, Status};
+
+/// The values of a larger file are hashed from a temporary file, if one can be created.
+const HASHED_IN_MEMORY_BYTES_MAX: u64 = 16 << 20;
 
 /// What to do about the SHA-256 at the end. A database that was copied from a data directory has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,20 +37,23 @@ pub fn status(path: &Path, progress: Progress<'_>) -> Result<Status, FileError> 
 
 /// Returns the hash of the history up to `revision`, or of all history if that is 0.
 pub fn hash_kv(path: &Path, revision: i64, progress: Progress<'_>) -> Result<HashKv, FileError> {
+    let is_large = FileSource::open(path).is_ok_and(|file| file.size() > HASHED_IN_MEMORY_BYTES_MAX);
+    let segments = is_large.then(Segments::temporary).and_then(Result::ok);
     // `etcdutl hashkv` writes to the file, so the checksum is stale after that has run.
-    let snapshot = load_file(path, Checksum::Ignore, 0, progress)?;
+    let snapshot = load_file(path, Checksum::Ignore, 0, segments.as_ref(), progress)?;
     let hashed = snapshot.image.store().hash_kv(Revision(revision));
     hashed.map(|(hash, _)| hash).map_err(|error| Error::Revision(error).in_file(path))
 }
 
-/// Runs [`load`] on a file.
+/// Runs [`load`](crate::load) on a file. The values go to `segments` if given, and otherwise stay in memory.
 pub fn load_file(
     path: &Path,
     checksum: Checksum,
     bump: u64,
+    segments: Option<&Segments>,
     progress: Progress<'_>,
 ) -> Result<Snapshot, FileError> {
-    read_file(path, checksum, progress, |source, progress| load(source, bump, progress))
+    read_file(path, checksum, progress, |source, progress| load_into(source, bump, segments, progress))
         .map_err(|error| error.in_file(path))
 }
 

@@ -7,6 +7,7 @@ use kvorum_core::membership::Member;
 use kvorum_core::types::{LeaseId, Revision};
 use kvorum_state::apply::{Image, ImageBuilder};
 use kvorum_state::auth::AuthImage;
+use kvorum_storage::segments::Segments;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 
@@ -30,6 +31,16 @@ pub struct Snapshot {
 
 /// Reads a database without checking its SHA-256. If `bump` is not 0, adds it to the revision and compacts there.
 pub fn load(source: &dyn Source, bump: u64, progress: Progress<'_>) -> Result<Snapshot, Error> {
+    load_into(source, bump, None, progress)
+}
+
+/// Like [`load`], but writes the values to `segments`, if given, instead of keeping them in memory.
+pub(crate) fn load_into(
+    source: &dyn Source,
+    bump: u64,
+    segments: Option<&Segments>,
+    progress: Progress<'_>,
+) -> Result<Snapshot, Error> {
     let mut database = Database::open(source, progress)?;
     let buckets = database.buckets()?;
     if [bucket::KEY, bucket::META].iter().any(|name| !buckets.contains_key(name.as_bytes())) {
@@ -41,7 +52,7 @@ pub fn load(source: &dyn Source, bump: u64, progress: Progress<'_>) -> Result<Sn
     reader.decode(bucket::MEMBERS, |_, value| {
         serde_json::from_slice::<MemberRow>(value).ok().map(|row| members.push(row.into()))
     })?;
-    let mut image = reader.read_keys(compacted, bump)?;
+    let mut image = reader.read_keys(compacted, bump, segments)?;
     reader.decode(bucket::LEASE, |key, value| {
         let row = LeaseRow::decode(value).ok().filter(|row| row.id != 0 && key == row.id.to_be_bytes())?;
         image.add_lease(LeaseId(row.id), row.ttl, row.remaining_ttl);
@@ -85,13 +96,19 @@ impl Reader<'_> {
         Ok((compacted, index))
     }
 
-    fn read_keys(&mut self, compacted: Revision, bump: u64) -> Result<ImageBuilder, Error> {
+    fn read_keys(
+        &mut self,
+        compacted: Revision,
+        bump: u64,
+        segments: Option<&Segments>,
+    ) -> Result<ImageBuilder, Error> {
         let mut image = ImageBuilder::new(compacted).map_err(Error::Damaged)?;
         let mut latest = compacted.max(Revision(0));
         self.scan(bucket::KEY, |key, value| {
             let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
             latest = latest.max(record.main);
-            image.push(record).map_err(Error::Damaged)
+            image.push(record).map_err(Error::Damaged)?;
+            segments.map_or(Ok(()), |segments| image.spill(segments)).map_err(Error::Spill)
         })?;
         if bump > 0 {
             let max = (BUMPED_REVISION_MAX - latest.0).max(0);

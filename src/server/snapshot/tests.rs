@@ -158,3 +158,18 @@ fn progress_rises_to_the_file_size() {
     let (reports, size) = (reports.into_inner().unwrap(), bytes.len() as u64);
     assert!(reports.len() > 2 && reports.is_sorted() && reports.ends_with(&[(size, size)]), "{reports:?}");
 }
+
+#[test]
+fn values_leave_memory_while_they_are_loaded() {
+    let large = |version| {
+        let (bucket, key, pair) = put("a", version + 1, 2, version);
+        let pair =
+            KeyValue { value: vec![version as u8; 50_000].into(), ..KeyValue::decode(&pair[..]).unwrap() };
+        (bucket, key, pair.encode_to_vec())
+    };
+    let rows: Vec<_> = (1..=40).map(large).chain([compaction(setting::SCHEDULED_COMPACTION, 6)]).collect();
+    let (file, segments) = (database(&rows), kvorum_storage::segments::Segments::temporary().unwrap());
+    let spilled = import::load_into(&&file[..], 0, Some(&segments), &|_, _| {}).unwrap();
+    assert!(spilled.image.store().unwritten_bytes() < 200_000);
+    assert_eq!(summary(&spilled), summary(&import(&file, 0).unwrap()));
+}

@@ -10,9 +10,11 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::etcd_files::{lock, segment_names};
 use super::fs::{Disk, Fs};
+use super::segments::Segments;
 
 const STAGING: &str = "member.restoring";
 const ARCHIVE: &str = "etcd-original";
@@ -20,7 +22,8 @@ const ARCHIVE: &str = "etcd-original";
 /// A `member` directory under construction. Dropping it before a commit removes what it created.
 pub struct Staging {
     root: PathBuf,
-    created_root: bool,
+    /// How many directories were created, from `root` upwards.
+    created: usize,
     is_committed: bool,
     _lock: File,
 }
@@ -34,9 +37,9 @@ impl Staging {
 
     /// Creates an empty staging directory in `root`, in place of any earlier one.
     pub fn create(root: &Path) -> io::Result<Self> {
-        let created_root = !root.exists();
+        let created = root.ancestors().take_while(|directory| !directory.exists()).count();
         Disk::default().create_folder(root)?;
-        let staging = Self { root: root.to_owned(), created_root, is_committed: false, _lock: lock(root)? };
+        let staging = Self { root: root.to_owned(), created, is_committed: false, _lock: lock(root)? };
         if root.join(STAGING).exists() {
             fs::remove_dir_all(root.join(STAGING))?;
         }
@@ -46,6 +49,11 @@ impl Staging {
 
     pub fn snap(&self) -> PathBuf {
         self.root.join(STAGING).join("snap")
+    }
+
+    /// Opens the segments that receive the restored values.
+    pub fn open_segments(&self) -> io::Result<Segments> {
+        Segments::open(Arc::new(Disk::default()), &self.snap(), None)
     }
 
     pub fn identity(&self) -> PathBuf {
@@ -88,8 +96,8 @@ impl Staging {
 impl Drop for Staging {
     fn drop(&mut self) {
         // If this fails, the next attempt removes the leftovers.
-        if !self.is_committed && fs::remove_dir_all(self.root.join(STAGING)).is_ok() && self.created_root {
-            let _ = fs::remove_dir(&self.root);
+        if !self.is_committed && fs::remove_dir_all(self.root.join(STAGING)).is_ok() {
+            let _ = self.root.ancestors().take(self.created).try_for_each(fs::remove_dir);
         }
     }
 }
@@ -146,11 +154,11 @@ mod tests {
     #[test]
     fn a_failed_restore_leaves_nothing() {
         let parent = tempfile::tempdir().unwrap();
-        let root = parent.path().join("data");
+        let root = parent.path().join("new/data");
         let staging = stage(&root);
         assert!(Staging::create(&root).is_err() && DataDir::open(&root, None).is_err());
         drop(staging);
-        assert!(!root.exists());
+        assert_eq!(fs::read_dir(&parent).unwrap().count(), 0);
     }
 
     #[test]

@@ -43,7 +43,15 @@ fn import(root: &Path, wal_dir: Option<&Path>, flags: &FirstStart) -> Result<(),
     check_flags(flags)?;
     tracing::info!(path = %files.database.display(), "reading etcd database");
     let wal = WalSummary::read(&files.segments).map_err(|error| format!("{error}. {HOW_TO_MIGRATE}"))?;
-    let snapshot = kvorum_snapshot::load_file(&files.database, Checksum::VerifyIfPresent, 0, &|_, _| {})?;
+    let staging = Staging::create(root)?;
+    let segments = staging.open_segments()?;
+    let snapshot = kvorum_snapshot::load_file(
+        &files.database,
+        Checksum::VerifyIfPresent,
+        0,
+        Some(&segments),
+        &|_, _| {},
+    )?;
     let (member, cluster) = check_complete(&wal, snapshot.consistent_index, &snapshot.members)
         .map_err(|reason| format!("{reason}. {HOW_TO_MIGRATE}"))?;
     // Each member publishes its client URLs when it starts.
@@ -51,8 +59,7 @@ fn import(root: &Path, wal_dir: Option<&Path>, flags: &FirstStart) -> Result<(),
     let mut peers: Vec<Member> = snapshot.members.iter().map(unstarted).collect();
     peers.sort_by_key(|peer| peer.id);
     let revision = snapshot.image.store().revision();
-    let staging = Staging::create(root)?;
-    write_member(&staging, snapshot, &RestoredMember { member, cluster, revision, peers })?;
+    write_member(&staging, segments, snapshot, &RestoredMember { member, cluster, revision, peers })?;
     let archive = staging.replace_etcd(wal_dir)?;
     tracing::info!(revision = revision.0, original_files = %archive.display(), "imported etcd data directory");
     Ok(())

@@ -18,6 +18,7 @@ use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId, Revision};
 use kvorum_snapshot::{Checksum, FileError, Progress, Snapshot};
 use kvorum_state::apply::Image;
+use kvorum_storage::segments::Segments;
 use kvorum_storage::{Staging, write_json_durably};
 
 pub use etcd_dir::open_data_dir;
@@ -71,7 +72,7 @@ pub enum RestoreError {
     Write(PathBuf, io::Error),
 }
 
-/// Creates a data directory from a snapshot file. Writes nothing until the whole file is validated. Blocks.
+/// Creates a data directory from a snapshot file. Leaves nothing behind if it fails. Blocks.
 pub fn restore(options: &RestoreOptions, progress: Progress<'_>) -> Result<RestoredMember, RestoreError> {
     if options.mark_compacted != (options.bump_revision > 0) {
         return Err(RestoreError::BumpFlags);
@@ -84,15 +85,24 @@ pub fn restore(options: &RestoreOptions, progress: Progress<'_>) -> Result<Resto
         return Err(RestoreError::WalDirExists(wal_dir));
     }
     let checksum = if options.skip_hash_check { Checksum::Ignore } else { Checksum::Require };
-    let snapshot = kvorum_snapshot::load_file(&options.snapshot, checksum, options.bump_revision, progress)?;
+    let write_error = |error| RestoreError::Write(options.data_dir.clone(), error);
+    let staging = Staging::create(&options.data_dir).map_err(write_error)?;
+    let segments = staging.open_segments().map_err(write_error)?;
+    let snapshot = kvorum_snapshot::load_file(
+        &options.snapshot,
+        checksum,
+        options.bump_revision,
+        Some(&segments),
+        progress,
+    )
+    .map_err(|failure| match failure.error {
+        kvorum_snapshot::Error::Spill(error) => write_error(error),
+        _ => failure.into(),
+    })?;
     let cluster = ids::cluster_id(peers.iter().map(|peer| peer.id));
     let restored = RestoredMember { member, cluster, revision: snapshot.image.store().revision(), peers };
-    let write = || {
-        let staging = Staging::create(&options.data_dir)?;
-        write_member(&staging, snapshot, &restored)?;
-        staging.commit()
-    };
-    write().map_err(|error| RestoreError::Write(options.data_dir.clone(), error))?;
+    write_member(&staging, segments, snapshot, &restored).map_err(write_error)?;
+    staging.commit().map_err(write_error)?;
     Ok(restored)
 }
 
@@ -118,8 +128,13 @@ fn initial_members(options: &RestoreOptions) -> Result<(MemberId, Vec<Member>), 
     Ok((ids::member_id(cluster.urls_of(name).unwrap_or_default(), token), members))
 }
 
-fn write_member(staging: &Staging, snapshot: Snapshot, restored: &RestoredMember) -> io::Result<()> {
-    kvorum_raft::write_imported_checkpoint(&staging.snap(), snapshot.image, &restored.peers)?;
+fn write_member(
+    staging: &Staging,
+    segments: Segments,
+    snapshot: Snapshot,
+    restored: &RestoredMember,
+) -> io::Result<()> {
+    kvorum_raft::write_imported_checkpoint(&staging.snap(), &segments, snapshot.image, &restored.peers)?;
     write_json_durably(&staging.identity(), &identity(restored, snapshot.fingerprint, Nonce(rand::random())))
 }
 

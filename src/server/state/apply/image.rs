@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, Member, Members};
 use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
+use kvorum_storage::segments::Segments;
 
 use super::checkpoint::Checkpoint;
 use super::proposals::Proposals;
@@ -65,6 +66,11 @@ impl ImageBuilder {
     /// Adds the next record in order of revision.
     pub fn push(&mut self, record: StoredRecord<'_>) -> Result<(), String> {
         self.space.push(record)
+    }
+
+    /// Moves the values added so far to disk, except for the last partial block.
+    pub fn spill(&mut self, segments: &Segments) -> io::Result<()> {
+        self.space.spill(segments)
     }
 
     /// Raises the revision and compacts the history below it.
