@@ -336,8 +336,8 @@ impl CheckpointWriter {
         check(&checked)?;
         let path = self.home.path(self.position);
         self.home.fs.rename(&self.temporary, &path)?;
-        self.home.fs.sync_folder(&self.home.folder)?;
-        self.home.prune(self.home.keep)?;
+        // Callers take `StorageFull` to mean that no checkpoint was written.
+        self.home.sync().and_then(|()| self.home.prune(self.home.keep)).map_err(io::Error::other)?;
         Ok(CheckpointFile { path, ..checked })
     }
 

@@ -28,6 +28,19 @@ struct Names {
     operations_left: Option<usize>,
     /// What the disk holds; `None`: whatever comes.
     capacity: Option<u64>,
+    /// Writes left until files can no longer grow.
+    writes_left: Option<usize>,
+    counts: Counts,
+}
+
+/// What the file system has been asked to do.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    /// All changes and syncs.
+    pub operations: usize,
+    pub syncs: usize,
+    pub writes: usize,
+    pub written_bytes: usize,
 }
 
 #[derive(Default)]
@@ -62,6 +75,33 @@ impl Forgetful {
         after
     }
 
+    /// Makes a random subset of the unsynced creations, renames and removals durable. Each is atomic.
+    pub fn persist_some_names(&self, coin: &mut impl Rng) {
+        let Names { now, durable, .. } = &mut *self.0.lock();
+        durable.retain(|path, file| {
+            now.contains_key(path) || now.values().any(|other| Arc::ptr_eq(file, other)) || coin.random()
+        });
+        for (path, file) in now.iter().filter(|_| coin.random()) {
+            durable.retain(|_, other| !Arc::ptr_eq(file, other));
+            durable.insert(path.clone(), Arc::clone(file));
+        }
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.0.lock().counts
+    }
+
+    /// After `count` writes, each write that grows a file stops halfway with `StorageFull`.
+    pub fn run_out_of_space_after(&self, count: usize) {
+        self.0.lock().writes_left = Some(count);
+    }
+
+    /// Cancels all faults. Unsynced data stays readable, as it does when only the process is killed.
+    pub fn clear_faults(&self) {
+        let mut names = self.0.lock();
+        (names.syncs_left, names.operations_left, names.writes_left) = (None, None, None);
+    }
+
     /// After so many syncs one fails; those behind it seem to work again, as a real disk's do, and leave out what that
     /// one was to write.
     pub fn fail_a_sync_after(&self, count: usize) {
@@ -90,18 +130,32 @@ impl Forgetful {
         bytes.durable = bytes.now.clone();
     }
 
-    fn count_sync(&self) -> io::Result<()> {
+    /// Returns whether the disk is full.
+    fn count_write(&self, bytes: usize) -> io::Result<bool> {
         self.count_operation()?;
+        let mut names = self.0.lock();
+        names.counts.writes += 1;
+        names.counts.written_bytes += bytes;
+        let left = names.writes_left;
+        names.writes_left = left.map(|left| left.saturating_sub(1));
+        Ok(left == Some(0))
+    }
+
+    /// Returns whether the sync succeeds.
+    fn count_sync(&self) -> io::Result<bool> {
+        self.count_operation()?;
+        self.0.lock().counts.syncs += 1;
         let left = &mut self.0.lock().syncs_left;
         if *left == Some(0) {
             *left = None;
-            return Err(io::Error::other("disk failed"));
+            return Ok(false);
         }
         *left = left.map(|left| left - 1);
-        Ok(())
+        Ok(true)
     }
 
     fn count_operation(&self) -> io::Result<()> {
+        self.0.lock().counts.operations += 1;
         let left = &mut self.0.lock().operations_left;
         if *left == Some(0) {
             return Err(io::Error::other("power is lost"));
@@ -180,7 +234,9 @@ impl Fs for Forgetful {
     }
 
     fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        self.count_sync()?;
+        if !self.count_sync()? {
+            return Err(io::Error::other("disk failed"));
+        }
         let mut names = self.0.lock();
         names.durable.retain(|path, _| path.parent() != Some(folder));
         let inside = names.now.iter().filter(|(path, _)| path.parent() == Some(folder));
@@ -192,17 +248,17 @@ impl Fs for Forgetful {
 
 impl File for Memory {
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        if let Some(home) = &*self.home.lock() {
-            home.count_operation()?;
-        }
+        let is_full = self.home.lock().as_ref().map_or(Ok(false), |home| home.count_write(data.len()))?;
         let mut bytes = self.bytes.lock();
+        let fails = is_full && offset as usize + data.len() > bytes.now.len();
+        let data = if fails { &data[..data.len() / 2] } else { data };
         let end = offset as usize + data.len();
         if bytes.now.len() < end {
             bytes.now.resize(end, 0);
         }
         bytes.now[offset as usize..end].copy_from_slice(data);
         bytes.written.extend(offset as usize / PAGE_BYTES..end.div_ceil(PAGE_BYTES));
-        Ok(())
+        if fails { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -218,13 +274,14 @@ impl File for Memory {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let counted = self.home.lock().as_ref().map_or(Ok(()), Forgetful::count_sync);
+        let succeeds = self.home.lock().as_ref().map_or(Ok(true), Forgetful::count_sync)?;
         let mut bytes = self.bytes.lock();
-        match counted {
-            Ok(()) => bytes.sync(),
-            // Linux takes these pages for written from then on.
-            Err(_) => bytes.written.clear(),
+        if !succeeds {
+            // Linux marks these pages as clean.
+            bytes.written.clear();
+            return Err(io::Error::other("disk failed"));
         }
-        counted
+        bytes.sync();
+        Ok(())
     }
 }

@@ -12,6 +12,8 @@
 //! WAL stay authoritative until that save renames its file.
 
 mod reclaim;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -82,14 +84,13 @@ impl Engine {
         }
         let (mut latest, mut uses_segments) = (None, false);
         if let Some(file) = file {
-            let has_manifest = Checkpoint::has_manifest(&mut checkpoints.read(&file)?)?;
-            let fits = has_manifest || segments.check_space(2 * file.size_bytes).is_ok();
-            let mut restored =
-                Restored::read_to_end(&mut checkpoints.read(&file)?, fits.then_some(&segments))?;
-            uses_segments = fits && restored.feature_level() > FeatureLevel::BASE;
-            latest = Some(Arc::new(Saved { file, state: has_manifest.then(|| restored.checkpoint()) }));
+            let mut restored = Restored::read_to_end(&mut checkpoints.read(&file)?, Some(&segments))?;
+            uses_segments = restored.feature_level() > FeatureLevel::BASE;
+            latest =
+                Some(Arc::new(Saved { file, state: restored.has_manifest.then(|| restored.checkpoint()) }));
             applier.install(restored);
         }
+        segments.mark_faults();
         let state = applier.state();
         state.store().attach(&segments);
         Ok(Self {
@@ -162,8 +163,14 @@ impl Engine {
 
     fn write(&self, position: Position, meta: &[u8], state: Checkpoint) -> io::Result<Saved> {
         if state.feature_level() > FeatureLevel::BASE {
-            let file = write_checkpoint(&self.checkpoints, &self.segments, position, meta, &state)?;
-            return Ok(Saved { file, state: Some(state) });
+            let file = write_checkpoint(&self.checkpoints, &self.segments, position, meta, &state);
+            // The file may already be in place, so its segments must outlive `state`.
+            if let Err(error) = &file
+                && !is_disk_full(error)
+            {
+                self.segments.record_fault(&format!("cannot write a checkpoint: {error}"));
+            }
+            return Ok(Saved { file: file?, state: Some(state) });
         }
         self.checkpoints.make_room(state.space.bytes())?;
         let mut writer = self.checkpoints.create(position, meta)?;
