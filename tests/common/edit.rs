@@ -2,6 +2,7 @@
 //! or memory that flips bits.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Magic and length of the meta.
@@ -9,6 +10,7 @@ const HEAD_BYTES: usize = 12;
 /// Magic and version of what `apply` wrote.
 const BODY_HEAD_BYTES: usize = 12;
 const CRC_BYTES: usize = 4;
+const BLOCK_HEADER_BYTES: usize = 12;
 
 /// The first segment of a member's log.
 fn log(data_dir: &Path) -> PathBuf {
@@ -26,20 +28,79 @@ pub(crate) fn damage_log(data_dir: &Path, text: &str) {
     flip(&log(data_dir), text);
 }
 
-/// Flips a bit of this text in a file.
-pub(crate) fn flip(path: &Path, text: &str) {
-    let mut bytes = fs::read(path).expect("it is there");
-    let place = bytes.windows(text.len()).position(|window| window == text.as_bytes());
-    bytes[place.expect("the text is in it")] ^= 1;
-    fs::write(path, bytes).expect("it can be written");
+fn find(bytes: &[u8], part: impl AsRef<[u8]>) -> Option<usize> {
+    bytes.windows(part.as_ref().len()).position(|window| window == part.as_ref())
 }
 
-/// The newest checkpoint of a member that holds this text.
+fn u32_at(bytes: &[u8], at: usize) -> usize {
+    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes")) as usize
+}
+
+/// Flips a bit of this text in a file, which a member may have open.
+pub(crate) fn flip(path: &Path, text: &str) {
+    let at = find(&fs::read(path).expect("the file exists"), text).expect("the file contains the text");
+    let file = fs::File::options().write(true).open(path).expect("the file opens");
+    file.write_all_at(&[text.as_bytes()[0] ^ 1], at as u64).expect("the file is written");
+}
+
+/// Returns a member's checkpoints or segments, oldest first.
+pub(crate) fn snap_files(data_dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(data_dir.join("member/snap")).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
+    files.retain(|path| path.extension().is_some_and(|found| found == extension));
+    files.sort();
+    files
+}
+
+/// Returns the newest checkpoint if the file itself contains this text.
 pub(crate) fn checkpoint_with(data_dir: &Path, text: &str) -> Option<PathBuf> {
-    let files = fs::read_dir(data_dir.join("member/snap")).ok()?.flatten().map(|entry| entry.path());
-    let newest = files.filter(|path| path.extension().is_some_and(|ending| ending == "checkpoint")).max()?;
-    let bytes = fs::read(&newest).ok()?;
-    bytes.windows(text.len()).any(|window| window == text.as_bytes()).then_some(newest)
+    let newest = snap_files(data_dir, "checkpoint").pop()?;
+    find(&fs::read(&newest).ok()?, text).map(|_| newest)
+}
+
+/// Returns the start of the segment's block with this text, and the end of the block's heads.
+fn find_block(segment: &[u8], text: &str) -> Option<(usize, usize)> {
+    let (at, mut start) = (find(segment, text)?, 0);
+    loop {
+        let heads_end = start + BLOCK_HEADER_BYTES + u32_at(segment, start + 4);
+        let end = heads_end + u32_at(segment, start + 8);
+        if at < end {
+            return Some((start, heads_end));
+        }
+        start = end;
+    }
+}
+
+/// Returns the segment with this value, once a checkpoint covers the value.
+pub(crate) fn segment_with(data_dir: &Path, value: &str) -> Option<PathBuf> {
+    let checkpoint = fs::read(snap_files(data_dir, "checkpoint").pop()?).ok()?;
+    // The revision follows the first section's tag and length, the index and the term.
+    let saved = u32_at(&checkpoint, HEAD_BYTES + u32_at(&checkpoint, 8) + BODY_HEAD_BYTES + 25) as u64;
+    let first_revision = |path: &Path| {
+        let bytes = fs::read(path).ok()?;
+        let (start, _) = find_block(&bytes, value)?;
+        prost::encoding::decode_varint(&mut &bytes[start + BLOCK_HEADER_BYTES..]).ok()
+    };
+    snap_files(data_dir, "segment")
+        .into_iter()
+        .rfind(|path| first_revision(path).is_some_and(|first| first <= saved))
+}
+
+/// Replaces a value in a segment with another of the same length, and corrects the checksums.
+pub(crate) fn change_value(segment: &Path, from: &str, to: &str) {
+    let mut bytes = fs::read(segment).expect("the segment exists");
+    let (start, heads_end) = find_block(&bytes, from).expect("the segment contains the value");
+    let crc = |data: &[u8]| crc32c::crc32c(data).to_le_bytes();
+    let (from, to) = (from.as_bytes(), to.as_bytes());
+    for (old, new) in [(from, to), (&crc(from), &crc(to))] {
+        let at = start + find(&bytes[start..], old).expect("the block has the value and its checksum");
+        bytes[at..at + old.len()].copy_from_slice(new);
+    }
+    let id = segment.file_stem().and_then(|stem| u64::from_str_radix(stem.to_str()?, 16).ok());
+    let location = [id.expect("the name is an ID"), start as u64].map(u64::to_le_bytes);
+    let sum = crc(&[location.as_flattened(), &bytes[start + CRC_BYTES..heads_end]].concat());
+    bytes[start..start + CRC_BYTES].copy_from_slice(&sum);
+    fs::write(segment, bytes).expect("the segment is written");
 }
 
 /// Puts another text of the same length in the place of one in a checkpoint, with right checksums.

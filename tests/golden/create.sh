@@ -7,12 +7,12 @@ release=$1
 archive=$(cd "$(dirname "$0")" && pwd)/$release.tar.gz
 PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
 work=$(mktemp -d)
-trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
+trap 'jobs -p | xargs -r kill 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 cd "$work"
 
 client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380 registry=127.0.0.1:19381
 export ETCDCTL_ENDPOINTS=$client
-"kvorum-$release" --name m0 --data-dir data --snapshot-count 40 --log-level error \
+"kvorum-$release" --name m0 --data-dir data --snapshot-count 60 --bcrypt-cost 4 --log-level error \
   --listen-client-urls $client --advertise-client-urls $client \
   --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
 "kvorumctl-$release" discovery serve --listen $registry --data-dir registry --token golden=3 &
@@ -32,10 +32,36 @@ write_commands() {
   etcdctl member remove "$learner"
 }
 
+write_leases_and_auth() {
+  [[ $release != 0.1 ]] || return 0
+  local lease
+  lease=$(etcdctl lease grant 86400 | awk '{ print $2 }')
+  etcdctl put "$1/leased" value --lease "$lease"
+  etcdctl lease revoke "$(etcdctl lease grant 60 | awk '{ print $2 }')"
+  etcdctl role add "$1"
+  etcdctl role grant-permission "$1" --prefix readwrite "$1/"
+  etcdctl user add "$1:golden"
+  etcdctl user grant-role "$1" "$1"
+  if [[ $1 == wal ]]; then
+    etcdctl user add root:golden
+    etcdctl user grant-role root root
+    etcdctl auth enable
+    export ETCDCTL_USER=root:golden
+  fi
+  etcdctl lease timetolive "$lease" --keys --write-out json >"$1-lease.json"
+  etcdctl user get "$1" --write-out json >"$1-user.json"
+  etcdctl role get "$1" --write-out json >"$1-role.json"
+}
+
 # The first round ends up in the checkpoint, and the second only in the WAL.
 write_commands checkpoint 2
-for number in $(seq 35); do etcdctl put "counter/$((number % 3))" "$number"; done
-write_commands wal 4
+write_leases_and_auth checkpoint
+for number in $(seq 55); do etcdctl put "counter/$((number % 3))" "$number"; done
+# The second checkpoint lists records that are compacted but still in a segment.
+etcdctl compact 10 --physical
+for number in $(seq 55); do etcdctl put "counter/$((number % 3))" "$number"; done
+write_commands wal 12
+write_leases_and_auth wal
 etcdctl put last last-value
 etcdctl get '' --prefix --write-out json >keys.json
 etcdctl endpoint hashkv --write-out json >hash.json
@@ -45,4 +71,4 @@ get "http://$registry/golden" >token.json
 
 jobs -p | xargs kill
 wait
-tar --create --gzip --file "$archive" --sort name --owner 0 --group 0 --numeric-owner -- *
+tar --create --gzip --file "$archive" --sort name --owner 0 --group 0 --numeric-owner --exclude ballast -- *

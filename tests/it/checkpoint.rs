@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::bench::{Turn, story};
+use crate::common::bench::{Turn, our_story, story};
 use crate::common::call::range;
 use crate::common::cluster::{Cluster, Plan};
+use crate::common::edit::snap_files;
 use crate::common::member::PATIENCE;
 use crate::common::wait::{holds, until};
 
@@ -47,6 +48,24 @@ fn a_checkpoint_is_made_after_snapshot_count_entries() {
 }
 
 #[test]
+fn checkpoints_stay_small_and_follow_snapshot_count_as_the_data_grows() {
+    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+        let flags = vec!["--snapshot-count=10".into(), "--max-snapshots=0".into()];
+        let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
+        let data_dir = &cluster.members[0].data_dir;
+        for round in 1..=6 {
+            for _ in 0..15 {
+                cluster.put("key", &"v".repeat(100_000)).await;
+            }
+            until("a checkpoint", PATIENCE, async || holds(checkpoints(data_dir) >= round, round)).await;
+        }
+        for file in snap_files(data_dir, "checkpoint") {
+            assert!(file.metadata().unwrap().len() < 10_000, "{file:?}");
+        }
+    });
+}
+
+#[test]
 fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
     story(Turn::Shared, Duration::from_secs(60), async |bench| {
         let flags = vec!["--snapshot-count=50".to_owned(), catch_up_entries(10)];
@@ -57,6 +76,12 @@ fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
         put_many(&cluster, 400).await;
         cluster.start().await;
         cluster.assert_equal_stores().await;
+        if bench.server.is_ours {
+            assert!(cluster.members[away].log_text().contains("receiving snapshot"));
+        }
+        // The installed snapshot must survive a restart.
+        cluster.members[away].kill();
+        cluster.start().await;
         let request = crate::range_request("many/9");
         let there = range(&cluster.client(), &request).await;
         let here = range(cluster.members[away].client(), &request).await;

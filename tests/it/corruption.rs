@@ -36,13 +36,13 @@ async fn diverged(bench: &Bench, flags: Vec<String>, different: &[usize]) -> Clu
     for at in different {
         let member = &mut cluster.members[*at];
         until("the canary to be in a checkpoint", PATIENCE, async || {
-            edit::checkpoint_with(&member.data_dir, WRITTEN).ok_or_else(|| "it is not".to_owned())
+            edit::segment_with(&member.data_dir, WRITTEN).ok_or_else(|| "it is not".to_owned())
         })
         .await;
         member.stop().await;
         // There may be a newer one by now, and that is the one that counts.
-        let newest = edit::checkpoint_with(&member.data_dir, WRITTEN);
-        edit::change(&newest.expect("each has the canary"), WRITTEN, READ);
+        let newest = edit::segment_with(&member.data_dir, WRITTEN);
+        edit::change_value(&newest.expect("each has the canary"), WRITTEN, READ);
     }
     cluster
 }

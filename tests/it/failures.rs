@@ -143,14 +143,14 @@ fn a_member_whose_data_differ_is_replaced_and_its_disk_kept() {
         // Nobody looks while the disk of one is changed.
         local.kill_operator();
         let folder = local.folder.join("members/db-1");
-        let checkpoint = until("the canary to be in a checkpoint", SETTLES_WITHIN, async || {
-            let found = edit::checkpoint_with(&folder.join("data"), WRITTEN);
+        let segment = until("the canary to be in a checkpoint", SETTLES_WITHIN, async || {
+            let found = edit::segment_with(&folder.join("data"), WRITTEN);
             found.ok_or_else(|| "it is not".to_owned())
         })
         .await;
         kill(pid_of(&folder));
-        let newest = edit::checkpoint_with(&folder.join("data"), WRITTEN);
-        edit::change(&newest.unwrap_or(checkpoint), WRITTEN, READ);
+        let newest = edit::segment_with(&folder.join("data"), WRITTEN);
+        edit::change_value(&newest.unwrap_or(segment), WRITTEN, READ);
         local.start();
         until("somebody to say what is wrong", SETTLES_WITHIN, async || {
             let status = local.status()?;

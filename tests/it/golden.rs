@@ -1,4 +1,4 @@
-//! Data directories that Kvorum 0.1 wrote (`tests/golden`), and copies edited to look like a later release's.
+//! Data directories that each release wrote (`tests/golden`), and copies edited to look like a later release's.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,16 +23,16 @@ use crate::common::wait::{holds, until};
 const LIMIT: Duration = Duration::from_secs(60);
 const SEGMENT: &str = "member/wal/0000000000000001.log";
 
-fn unpack(bench: &Bench) -> PathBuf {
+fn unpack(bench: &Bench, release: &str) -> PathBuf {
     let directory = bench.ground().folder;
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/0.1.tar.gz");
-    assert!(Command::new("tar").args(["-xzf", archive]).current_dir(&directory).status().unwrap().success());
+    let archive = format!("{}/tests/golden/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    assert!(Command::new("tar").args(["-xzf", &archive]).current_dir(&directory).status().unwrap().success());
     directory
 }
 
-/// Returns a stopped member on the golden data, and the directory with the responses that 0.1 gave.
-fn golden_member(bench: &Bench) -> (Member, PathBuf) {
-    let golden = unpack(bench);
+/// Returns a stopped member on the golden data, and the directory with the responses that the release gave.
+fn golden_member(bench: &Bench, release: &str) -> (Member, PathBuf) {
+    let golden = unpack(bench, release);
     let member = Cluster::prepare(bench, Plan { members: 1, ..Plan::default() }).members.remove(0);
     fs::rename(golden.join("data"), &member.data_dir).unwrap();
     (member, golden)
@@ -42,17 +42,20 @@ fn read_json(path: &Path) -> Value {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
 }
 
+fn etcdctl(member: &Member, arguments: &[&str]) -> Value {
+    let mut command = Command::new(tool("etcdctl"));
+    command.args(["--endpoints", &member.client_url, "--command-timeout=60s", "-w", "json"]);
+    // etcdctl ignores the credentials if authentication is disabled.
+    let output = command.arg("--user=root:golden").args(arguments).output().unwrap();
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+}
+
 fn assert_has_golden_data(member: &Member, golden: &Path) {
-    let etcdctl = |arguments: &[&str]| -> Value {
-        let mut command = Command::new(tool("etcdctl"));
-        command.args(["--endpoints", &member.client_url, "--command-timeout=60s", "-w", "json"]);
-        serde_json::from_slice(&command.args(arguments).output().unwrap().stdout).unwrap()
-    };
-    let (keys, expected) = (etcdctl(&["get", "", "--prefix"]), read_json(&golden.join("keys.json")));
+    let (keys, expected) = (etcdctl(member, &["get", "", "--prefix"]), read_json(&golden.join("keys.json")));
     for field in ["/kvs", "/header/revision", "/header/cluster_id", "/header/member_id"] {
         assert_eq!(keys.pointer(field).unwrap(), expected.pointer(field).unwrap(), "{field}");
     }
-    let (hash, expected) = (etcdctl(&["endpoint", "hashkv"]), read_json(&golden.join("hash.json")));
+    let (hash, expected) = (etcdctl(member, &["endpoint", "hashkv"]), read_json(&golden.join("hash.json")));
     for field in ["/0/HashKV/hash", "/0/HashKV/compact_revision"] {
         assert_eq!(hash.pointer(field).unwrap(), expected.pointer(field).unwrap(), "{field}");
     }
@@ -61,7 +64,7 @@ fn assert_has_golden_data(member: &Member, golden: &Path) {
 #[test]
 fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, golden) = golden_member(bench);
+        let (mut member, golden) = golden_member(bench, "0.1");
         // The last round shows that the flag does not lower the level.
         for (allowed, level, readable_since) in [(0, 0, "0.1"), (1, 1, "0.2"), (0, 1, "0.2")] {
             member.environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), allowed.to_string())];
@@ -69,7 +72,14 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
             member.ready().await;
             assert_has_golden_data(&member, &golden);
             member.wait_for_level(FeatureLevel(level)).await;
+            until("the values to be where the level keeps them", PATIENCE, async || {
+                let is_migrated = edit::checkpoint_with(&member.data_dir, "checkpoint/text").is_none();
+                let count = edit::snap_files(&member.data_dir, "checkpoint").len();
+                holds(is_migrated == (level == 1) && count == 1, (is_migrated, count))
+            })
+            .await;
             member.stop().await;
+            assert_eq!(edit::snap_files(&member.data_dir, "segment").is_empty(), level == 0);
             let identity = read_json(&member.data_dir.join("member/identity.json"));
             assert_eq!(identity["readableSince"], readable_since);
         }
@@ -77,9 +87,34 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
 }
 
 #[test]
+fn data_of_0_2_opens_with_its_leases_and_users() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut member, golden) = golden_member(bench, "0.2");
+        assert!(edit::segment_with(&member.data_dir, "checkpoint/leased").is_some());
+        assert!(edit::segment_with(&member.data_dir, "wal/leased").is_none());
+        member.start();
+        member.ready().await;
+        assert_has_golden_data(&member, &golden);
+        assert_eq!(etcdctl(&member, &["auth", "status"])["enabled"], true);
+        for round in ["checkpoint", "wal"] {
+            let expected = |kind: &str| read_json(&golden.join(format!("{round}-{kind}.json")));
+            let id = format!("{:x}", expected("lease")["id"].as_i64().unwrap());
+            for (command, field) in [
+                (&["lease", "timetolive", &id][..], "granted-ttl"),
+                (&["lease", "timetolive", &id, "--keys"], "keys"),
+                (&["user", "get", round], "roles"),
+                (&["role", "get", round], "perm"),
+            ] {
+                assert_eq!(&etcdctl(&member, command)[field], expected(command[0]).get(field).unwrap());
+            }
+        }
+    });
+}
+
+#[test]
 fn etcd_exits_on_our_data_directory_and_destroys_nothing() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, golden) = golden_member(bench);
+        let (mut member, golden) = golden_member(bench, "0.1");
         member.start();
         member.ready().await;
         member.stop().await;
@@ -108,7 +143,7 @@ fn a_new_cluster_has_the_latest_level_when_it_is_ready() {
 #[test]
 fn a_discovery_registry_of_0_1_opens() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let (golden, address) = (unpack(bench), Address::claim());
+        let (golden, address) = (unpack(bench, "0.1"), Address::claim());
         let listen = address.client_url().replace("http://", "--listen=");
         let _registry = Process::start(&Launch {
             program: env!("CARGO_BIN_EXE_kvorumctl").into(),
@@ -197,7 +232,7 @@ fn newer_data_is_reported_as_newer_and_is_not_dropped() {
     ];
     our_story(Turn::Shared, LIMIT, async |bench| {
         for (case, make_newer) in cases {
-            let (mut member, _) = golden_member(bench);
+            let (mut member, _) = golden_member(bench, "0.1");
             make_newer(&member.data_dir);
             let flags = member.flags.clone();
             // Each start finds the newer data again, so the one before it dropped nothing.
@@ -214,7 +249,7 @@ fn newer_data_is_reported_as_newer_and_is_not_dropped() {
 fn a_flipped_version_bit_is_corruption() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         for file in [checkpoint, |data: &Path| data.join(SEGMENT)] {
-            let (mut member, _) = golden_member(bench);
+            let (mut member, _) = golden_member(bench, "0.1");
             rewrite(&file(&member.data_dir), |bytes| bytes[7] ^= 2);
             start_and_expect(&mut member, ServerState::Safe, ReasonCode::DataCorrupt, "a flipped bit").await;
         }

@@ -533,14 +533,15 @@ fn of_a_damaged_log_everything_before_the_damage_is_brought_back() {
 fn damage_costs_nothing_where_a_checkpoint_and_the_log_behind_it_have_everything() {
     our_story(Turn::Shared, STORY, async |bench| {
         let often = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
-        for checkpoint in [false, true] {
+        for damaged in ["WAL", "checkpoint", "segment"] {
             let (mut cluster, lost) = left_with_fifty_keys(bench, 1, &often).await;
             let disk = &cluster.members[0].data_dir;
-            let newest = edit::checkpoint_with(disk, "some value").expect("there is a checkpoint");
-            if checkpoint {
-                edit::flip(&newest, "some value");
-            } else {
-                edit::damage_log(disk, "key-3");
+            let newest = edit::checkpoint_with(disk, "alarms").expect("there is a checkpoint");
+            let segment = edit::segment_with(disk, "some value").expect("there is a segment");
+            match damaged {
+                "checkpoint" => edit::flip(&newest, "alarms"),
+                "segment" => edit::flip(&segment, "some value"),
+                _ => edit::damage_log(disk, "key-3"),
             }
             begin_damaged(bench, &mut cluster, &lost).await;
             assert_eq!(keys(&cluster).await, (0..50).collect::<Vec<_>>());

@@ -8,6 +8,7 @@ use kvorum::feature::FeatureLevel;
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::call::{add_member, promote_member};
 use crate::common::cluster::{Cluster, Plan};
+use crate::common::edit::snap_files;
 use crate::common::load::Load;
 use crate::common::member::{Member, PATIENCE};
 use crate::common::tools::{Server, server, tool};
@@ -23,6 +24,10 @@ fn old() -> Server {
 async fn cluster_of(bench: &Bench, server: Server) -> Cluster {
     let flags = vec!["--snapshot-count=50".to_owned(), "--snapshot-catchup-entries=10".to_owned()];
     Cluster::form(bench, Plan { server, flags, ..Plan::default() }).await
+}
+
+fn has_segments(member: &Member) -> bool {
+    !snap_files(&member.data_dir, "segment").is_empty()
 }
 
 async fn restart_with(member: &mut Member, server: Server) {
@@ -50,7 +55,10 @@ fn a_rolling_update_loses_no_write_and_ends_rollback() {
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
         for member in &cluster.members {
             member.wait_for_level(FeatureLevel::LATEST).await;
+            until("the migration", PATIENCE, async || holds(has_segments(member), &member.name)).await;
         }
+        cluster.members.iter_mut().for_each(Member::kill);
+        cluster.start().await;
 
         let member = &mut cluster.members[0];
         member.stop().await;
@@ -89,6 +97,7 @@ fn a_complete_update_with_a_deferred_level_can_be_rolled_back() {
         let load = Load::start(&cluster, 4);
         cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), "0".into())];
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
+        assert!(!cluster.members.iter().any(has_segments));
         update(&mut cluster, &load, &[0, 1, 2], old()).await;
         load.judge(&mut cluster).await;
     });
