@@ -1,6 +1,7 @@
 //! Fault injection on real server processes.
 //!
 //! `make test-long PART=availability` runs [`availability`], which has one test for each known failure mode.
+//! `make test-long PART=memory` runs [`memory`] and [`disk_full`], which exhaust cgroups and volumes.
 //! `make test-long PART=faults` runs [`seeded`], which combines faults at random, and the tests of its checkers.
 
 #[path = "../common/mod.rs"]
@@ -9,10 +10,13 @@ mod common;
 
 mod availability;
 mod disk;
+mod disk_full;
 mod history;
 mod leases;
+mod memory;
 mod network;
 mod schedule;
 mod seeded;
+mod space;
 mod testbed;
 mod workload;

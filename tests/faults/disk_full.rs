@@ -1,0 +1,197 @@
+//! Members on a volume that fills up. The volume is a tmpfs in a private mount namespace.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::future::join_all;
+use kvorum::feature::FeatureLevel;
+
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::call::range;
+use crate::common::cluster::Cluster;
+use crate::common::member::{Member, PATIENCE};
+use crate::common::process::Process;
+use crate::common::wait::{holds, until};
+use crate::space::{
+    alarms, compact, defragment, delete, disarm, metric, plan, put, put_request, range_request,
+};
+use crate::testbed::launch;
+
+const LIMIT: Duration = Duration::from_secs(60);
+const VALUE_BYTES: usize = 50_000;
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+
+struct Volume {
+    path: PathBuf,
+    _namespace: Process,
+}
+
+impl Volume {
+    /// Starts the cluster with the data directory of member 0 on a volume of 64 MiB.
+    async fn start(bench: &Bench, cluster: &mut Cluster) -> Volume {
+        let script = "mkdir volume && mount -t tmpfs -o size=64m tmpfs volume && mkdir -m 700 volume/data && exec sleep 600";
+        let user = (!rustix::process::geteuid().is_root()).then_some("--map-root-user");
+        let arguments = user.into_iter().chain(["--mount", "sh", "-c", script]).map(String::from).collect();
+        let namespace = Process::start(&launch(bench, "unshare".into(), arguments));
+        let (path, member) = (namespace.folder().join("cwd/volume"), &mut cluster.members[0]);
+        member.data_dir = path.join("data");
+        until("the tmpfs to be mounted", PATIENCE, async || holds(member.data_dir.exists(), &path)).await;
+        member.flags.push(format!("--data-dir={}", member.data_dir.display()));
+        cluster.start().await;
+        Volume { path, _namespace: namespace }
+    }
+
+    /// Fills the volume with a foreign file, except for `free_bytes`.
+    fn fill(&self, free_bytes: u64) {
+        let mut file = File::create(self.path.join("foreign")).unwrap();
+        assert_eq!(io::copy(&mut io::repeat(1), &mut file).unwrap_err().kind(), ErrorKind::StorageFull);
+        file.set_len(file.metadata().unwrap().len() - free_bytes).unwrap();
+    }
+
+    fn has_ballast(&self) -> bool {
+        self.path.join("data/ballast").exists()
+    }
+
+    async fn wait_for_ballast(&self) {
+        until("the ballast file", PATIENCE, async || holds(self.has_ballast(), "missing")).await;
+    }
+
+    fn segment_bytes(&self) -> i64 {
+        let files = fs::read_dir(self.path.join("data/member/snap")).unwrap().flatten();
+        let segments = files.filter(|file| file.path().extension() == Some("segment".as_ref()));
+        segments.flat_map(|file| file.metadata()).map(|file| file.len() as i64).sum()
+    }
+}
+
+async fn load(member: &Member, keys: usize) {
+    for number in 0..keys {
+        put(member.client(), number, VALUE_BYTES).await.unwrap();
+    }
+}
+
+/// Asserts that only this member raises NOSPACE, and that it refuses puts but serves its first keys.
+async fn expect_alarm(member: &Member) {
+    let (id, client) = (member.id().await, member.client());
+    until("the NOSPACE alarm", PATIENCE, async || {
+        let raised: Vec<_> = alarms(client).await.iter().map(|alarm| alarm.member_id).collect();
+        holds(raised == [id.0], raised)
+    })
+    .await;
+    assert_eq!(put(client, 0, 1).await.unwrap_err().text(), Some(NO_SPACE));
+    let values = range(client, &range_request(0, 20)).await.kvs.into_iter().map(|kv| kv.value);
+    assert!(values.eq((0..20).map(|number| put_request(number, VALUE_BYTES).value)));
+}
+
+/// Follows the runbook, and keeps every tenth key so that all segments must be copied.
+async fn recover(member: &Member) {
+    let client = member.client();
+    for kept in (0..1400).step_by(10) {
+        delete(client, kept + 1, kept + 10).await.unwrap();
+    }
+    compact(client).await;
+    defragment(client).await;
+    disarm(client).await;
+    load(member, 2).await;
+    assert_eq!(alarms(client).await, []);
+    assert_eq!(range(client, &range_request(10, 11)).await.kvs[0].value, put_request(10, VALUE_BYTES).value);
+}
+
+async fn fill_a_follower(bench: &Bench, flags: &[&str]) -> (Volume, Cluster) {
+    let mut cluster = Cluster::prepare(bench, plan(3, flags));
+    let volume = Volume::start(bench, &mut cluster).await;
+    cluster.hand_over_to(1).await;
+    let client = cluster.members[1].client();
+    // The writers ignore the alarm, and offer twice the size of the volume.
+    let writers = (0..4).map(async |writer| {
+        for number in (writer..2800).step_by(4) {
+            let result = put(client, number, VALUE_BYTES).await;
+            assert!(result.as_ref().err().is_none_or(|error| error.text() == Some(NO_SPACE)), "{result:?}");
+            // The follower stays in sync.
+            range(cluster.members[0].client(), &range_request(0, 0)).await;
+        }
+    });
+    join_all(writers).await;
+    let stored = client.status().await.unwrap().db_size_in_use;
+    bench.note(&format!("NOSPACE at {} MiB of data on 64 MiB", stored >> 20));
+    assert!(stored > 16 << 20, "the operator's quota for this volume does not fit");
+    expect_alarm(&cluster.members[0]).await;
+    cluster.members[0].kill();
+    cluster.members[0].start();
+    expect_alarm(&cluster.members[0]).await;
+    recover(&cluster.members[0]).await;
+    cluster.assert_equal_stores().await;
+    (volume, cluster)
+}
+
+#[test]
+fn a_follower_raises_the_alarm_restarts_and_recovers() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (volume, cluster) = fill_a_follower(bench, &[]).await;
+        let (client, log) = (cluster.members[0].client(), cluster.members[0].log_text());
+        assert!(!log.contains("deleted the ballast"), "the reserve was too small");
+        assert!(log.contains("finished defragmenting directory"));
+        assert_eq!(metric(client, "etcd_disk_backend_defrag_duration_seconds_count").await, 1.0);
+        assert_eq!(metric(client, "etcd_disk_defrag_inflight").await, 0.0);
+        let (status, on_disk) = (client.status().await.unwrap(), volume.segment_bytes());
+        // The last two values may be only in memory.
+        for size in [status.db_size, status.db_size_in_use] {
+            assert!(size.abs_diff(on_disk) < 3 * VALUE_BYTES as u64, "{on_disk} bytes on disk: {status:?}");
+        }
+    });
+}
+
+#[test]
+fn feature_level_0_keeps_space_for_a_full_checkpoint() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (volume, _cluster) = fill_a_follower(bench, &["--kvorum-max-feature-level=0"]).await;
+        assert!(!volume.has_ballast() && volume.segment_bytes() == 0);
+    });
+}
+
+#[test]
+fn the_ballast_rescues_a_member_whose_volume_is_filled_by_another_file() {
+    for is_running in [true, false] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let mut cluster = Cluster::prepare(bench, plan(1, &[]));
+            let volume = Volume::start(bench, &mut cluster).await;
+            volume.wait_for_ballast().await;
+            load(&cluster.members[0], 400).await;
+            if !is_running {
+                cluster.members[0].kill();
+            }
+            volume.fill(0);
+            if !is_running {
+                cluster.members[0].start();
+            }
+            expect_alarm(&cluster.members[0]).await;
+            recover(&cluster.members[0]).await;
+            assert!(cluster.members[0].log_text().contains("deleted the ballast"));
+            fs::remove_file(volume.path.join("foreign")).unwrap();
+            volume.wait_for_ballast().await;
+        });
+    }
+}
+
+#[test]
+fn a_migration_without_space_raises_the_alarm_and_completes_later() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster =
+            Cluster::prepare(bench, plan(1, &["--kvorum-max-feature-level=0", "--snapshot-count=230"]));
+        let volume = Volume::start(bench, &mut cluster).await;
+        let member = &mut cluster.members[0];
+        load(member, 240).await;
+        until("a checkpoint", PATIENCE, async || holds(member.log_text().contains("saved snapshot"), "none"))
+            .await;
+        member.stop().await;
+        volume.fill(9 << 20);
+        member.flags.retain(|flag| !flag.contains("feature-level"));
+        member.start();
+        member.wait_for_level(FeatureLevel(1)).await;
+        expect_alarm(member).await;
+        assert_eq!(volume.segment_bytes(), 0);
+        recover(member).await;
+        assert!(volume.segment_bytes() > 0);
+    });
+}

@@ -1,0 +1,78 @@
+//! Client operations that fill and free a member's space.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kvorum::client::{Client, Error};
+use kvorum::proto::etcdserverpb as pb;
+
+use crate::common::call::{answer, range};
+use crate::common::cluster::Plan;
+use crate::common::tools::Server;
+
+/// The time for a call that reads or writes all data.
+pub(crate) const BULK_TIMEOUT: Duration = Duration::from_secs(1200);
+
+/// Returns a program from the directory `KVORUM_TEST_PROGRAMS`, or else from this build.
+pub(crate) fn program(name: &str) -> PathBuf {
+    match std::env::var_os("KVORUM_TEST_PROGRAMS") {
+        Some(directory) => std::path::absolute(directory).expect("a directory").join(name),
+        None => PathBuf::from(env!("CARGO_BIN_EXE_kvorum")).with_file_name(name),
+    }
+}
+
+pub(crate) fn plan(members: usize, flags: &[&str]) -> Plan {
+    let server = Server { path: program("kvorum"), is_ours: true };
+    Plan { server, members, flags: flags.iter().map(ToString::to_string).collect(), ..Plan::default() }
+}
+
+pub(crate) fn put_request(number: usize, value_bytes: usize) -> pb::PutRequest {
+    let (key, value) = (format!("key/{number:012}"), vec![number as u8; value_bytes]);
+    pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() }
+}
+
+pub(crate) fn range_request(from: usize, to: usize) -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: put_request(from, 0).key,
+        range_end: put_request(to, 0).key,
+        ..Default::default()
+    }
+}
+
+pub(crate) async fn put(client: &Client, number: usize, value_bytes: usize) -> Result<(), Error> {
+    let request = put_request(number, value_bytes);
+    answer(async || client.put(&request).await).await.map(drop)
+}
+
+pub(crate) async fn delete(client: &Client, from: usize, to: usize) -> Result<(), Error> {
+    let pb::RangeRequest { key, range_end, .. } = range_request(from, to);
+    let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
+    answer(async || client.delete_range(&request).await).await.map(drop)
+}
+
+pub(crate) async fn compact(client: &Client) {
+    let revision = range(client, &range_request(0, 0)).await.header.unwrap().revision;
+    client.compact(&pb::CompactionRequest { revision, physical: true }).await.expect("compact");
+}
+
+/// Defragments a member after it has applied all earlier writes.
+pub(crate) async fn defragment(client: &Client) {
+    range(client, &range_request(0, 0)).await;
+    client.defragment().await.expect("defragment");
+}
+
+pub(crate) async fn alarms(client: &Client) -> Vec<pb::AlarmMember> {
+    answer(async || client.alarms().await).await.expect("list the alarms").alarms
+}
+
+pub(crate) async fn disarm(client: &Client) {
+    for alarm in alarms(client).await {
+        answer(async || client.disarm(&alarm).await).await.expect("disarm");
+    }
+}
+
+pub(crate) async fn metric(client: &Client, name: &str) -> f64 {
+    let page = client.http_get("/metrics").await.expect("get /metrics");
+    let value = page.text().lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    value.unwrap_or_else(|| panic!("no metric {name}"))
+}
