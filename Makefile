@@ -29,7 +29,8 @@ SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh man
 KUBE_PARTS    := kube-mistakes kube-nodes kube-outages kube-recovery kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
-LONG_PARTS    := upgrade differential conformance examples availability faults $(KUBE_PARTS) $(EXPLORE_PARTS)
+LONG_PARTS    := upgrade differential conformance examples availability faults memory crash \
+                 $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
@@ -75,7 +76,14 @@ long-availability:
 
 long-faults:
 	tests/tools/install.sh faults
-	cargo test $(BUILD) --test faults -- --skip availability::
+	cargo test $(BUILD) --test faults -- --skip availability:: --skip memory:: --skip disk_full::
+
+long-crash:
+	KVORUM_CRASH_POINTS=all cargo test $(BUILD) --lib engine::tests
+
+long-memory: build
+	tests/tools/install.sh faults
+	KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test faults -- memory:: disk_full::
 
 $(addprefix long-,$(KUBE_PARTS)): long-kube-%:
 	@$(MAKE) test-kube SCENARIOS=$*
@@ -139,7 +147,9 @@ images: build ## build the two images as Docker archives, without a container en
 	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(IMAGES)
 
 bench: build tools ## benchmark the server against etcd and update docs/benchmarks.md
-	$(BIN)/kvorumctl bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd --out docs/benchmarks.md
+	tests/tools/install.sh benchmark
+	$(BIN)/kvorumctl bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd \
+	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 180 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 
 kube-up: ## start a three-node test Kubernetes on this machine (needs root)
 	tests/kube/up.sh --check

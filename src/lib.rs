@@ -7,13 +7,14 @@ pub use kvorum_client as client;
 pub use kvorum_core::{clock, dial, feature, flags, membership, reason, recovery, types};
 pub use kvorum_proto as proto;
 pub use kvorum_telemetry as telemetry;
+pub use kvorum_tls as tls;
 
 #[cfg(feature = "server")]
 pub use {
     kvorum_bootstrap as bootstrap,
     kvorum_daemon::{rpc, server},
     kvorum_raft as raft,
-    kvorum_state::{apply, mvcc, watch},
+    kvorum_state::{apply, auth, lease, mvcc, watch},
     kvorum_storage as storage,
 };
 

@@ -18,6 +18,8 @@ const PURE: &[&str] = &[
     "shared/core/membership/",
     "shared/core/recovery/",
     "server/state/apply/",
+    "server/state/auth/",
+    "server/state/lease/",
     "server/state/mvcc/",
     "operator/planner/",
     "operator/reconciler/build/",
@@ -56,7 +58,9 @@ const RULES: &[Rule] = &[
         except: &[
             "server/storage/",
             // These use other files, such as configuration, logs and manifests.
+            "server/daemon/rpc/access/options.rs",
             "server/daemon/server/",
+            "shared/tls/",
             "tools/ctl/",
             "shared/telemetry/",
             "shared/core/yaml/mod.rs",
