@@ -869,6 +869,8 @@ spec:
                       rule: '!self.exists(variable, variable.name == ''ETCD_CONFIG_FILE'')'
                     - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_URLS: the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_CLIENT_URLS'')'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_HTTP_URLS: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_CLIENT_HTTP_URLS'')'
                     - message: 'spec.pod.env sets ETCD_LISTEN_PEER_URLS: the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_PEER_URLS'')'
                     - message: 'spec.pod.env sets ETCD_LISTEN_METRICS_URLS: the operator manages this setting; remove it'
@@ -901,6 +903,26 @@ spec:
                       rule: '!self.exists(variable, variable.name == ''KVORUM_CORRUPTION_CHECK_TIME'')'
                     - message: 'spec.pod.env sets KVORUM_MANAGED_MEMBERSHIP: remove it and set spec.membership instead'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_MANAGED_MEMBERSHIP'')'
+                    - message: 'spec.pod.env sets ETCD_CERT_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_CERT_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_KEY_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_KEY_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_TRUSTED_CA_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_TRUSTED_CA_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_CLIENT_CERT_AUTH: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_CLIENT_CERT_AUTH'')'
+                    - message: 'spec.pod.env sets ETCD_AUTO_TLS: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_TLS'')'
+                    - message: 'spec.pod.env sets ETCD_PEER_CERT_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_PEER_CERT_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_PEER_KEY_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_PEER_KEY_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_PEER_TRUSTED_CA_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_PEER_TRUSTED_CA_FILE'')'
+                    - message: 'spec.pod.env sets ETCD_PEER_CLIENT_CERT_AUTH: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_PEER_CLIENT_CERT_AUTH'')'
+                    - message: 'spec.pod.env sets ETCD_PEER_AUTO_TLS: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                      rule: '!self.exists(variable, variable.name == ''ETCD_PEER_AUTO_TLS'')'
                   extraArgs:
                     description: Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
                     items:
@@ -913,11 +935,16 @@ spec:
                     - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(argument, argument.matches(''^--?force-new-cluster(=|$)''))'
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)''))[0]])'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)''))[0]])'
                       optionalOldSelf: true
-                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'))
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))[0]])'
-                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))'
+                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'))
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: managed members use http URLs, so traffic would stay unencrypted; remove it''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)''))[0]])'
+                      optionalOldSelf: true
+                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'))
+                    - messageExpression: '''spec.pod.extraArgs contains %s: managed members use http URLs, so traffic would stay unencrypted; remove it''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))'
                   imagePullSecrets:
                     description: Secrets for pulling the image. Changing it triggers a rolling update.
                     items:
