@@ -14,7 +14,7 @@ use kvorum_storage::fs::Fs;
 use kvorum_storage::fs_forgetful::Forgetful;
 
 use crate::log_commands::sample_state;
-use crate::{length_at, patch};
+use crate::{DIRECTORY, empty_fs, length_at, patch};
 
 /// Both the file and the state start with an 8-byte magic and a `u32`.
 const HEADER_BYTES: usize = 12;
@@ -23,7 +23,6 @@ const SECTION_HEADER_BYTES: usize = 9;
 /// A block starts with its checksum and two `u32` lengths.
 const BLOCK_HEADER_BYTES: usize = 12;
 
-const DIRECTORY: &str = "/snap";
 const POSITION: Position = Position { term: 1, index: 1 };
 
 /// The input is a segment's `u32` length, `u64` ID and contents, then a checkpoint file without its final checksum.
@@ -113,7 +112,7 @@ fn restart(id: u64, segment: &[u8], file: &[u8]) -> io::Result<()> {
 }
 
 fn empty_directory() -> io::Result<(Arc<Forgetful>, Checkpoints)> {
-    let fs = Arc::new(Forgetful::default());
+    let fs = empty_fs()?;
     Ok((fs.clone(), Checkpoints::open_on(fs, DIRECTORY.as_ref(), 1)?))
 }
 

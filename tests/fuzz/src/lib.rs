@@ -12,7 +12,12 @@ pub mod log_commands;
 pub mod peer_frames;
 pub mod wal;
 
+use std::io;
 use std::path::Path;
+use std::sync::Arc;
+
+use kvorum_storage::fs::Fs;
+use kvorum_storage::fs_forgetful::Forgetful;
 
 /// Defines the libFuzzer entry point that passes each input to these modules.
 #[macro_export]
@@ -40,6 +45,18 @@ pub fn write_seeds(name: &str, seeds: fn() -> Vec<Vec<u8>>, run: fn(&[u8]) -> bo
         std::fs::write(&path, seed).expect("the corpus directory is writable");
         assert!(run(seed), "the parser rejects {}; update the target", path.display());
     }
+}
+
+const DIRECTORY: &str = "/data";
+
+/// Returns an in-memory file system on which [`DIRECTORY`] is empty.
+/// It is reused because its files refer back to it, so dropping it would free nothing.
+fn empty_fs() -> io::Result<Arc<Forgetful>> {
+    thread_local!(static FS: Arc<Forgetful> = Arc::default());
+    let (fs, directory) = (FS.with(Arc::clone), Path::new(DIRECTORY));
+    fs.list(directory)?.iter().try_for_each(|name| fs.remove(&directory.join(name)))?;
+    fs.sync_folder(directory)?;
+    Ok(fs)
 }
 
 /// Reads a little-endian 32-bit length.

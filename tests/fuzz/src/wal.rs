@@ -8,9 +8,8 @@ use kvorum_storage::fs::Fs;
 use kvorum_storage::fs_forgetful::Forgetful;
 use kvorum_storage::wal::{Entry, Look, Options, Record, Wal};
 
-use crate::{length_at, patch};
+use crate::{DIRECTORY, empty_fs, length_at, patch};
 
-const DIRECTORY: &str = "/wal";
 const MAGIC: &[u8] = b"KVWAL";
 const HEADER_BYTES: usize = 64;
 const RECORD_HEADER_BYTES: usize = 16;
@@ -70,8 +69,7 @@ fn concatenate(fs: &Forgetful) -> io::Result<Vec<u8>> {
 }
 
 fn store(mut input: &[u8]) -> io::Result<Arc<Forgetful>> {
-    let fs = Arc::new(Forgetful::default());
-    fs.create_folder(DIRECTORY.as_ref())?;
+    let fs = empty_fs()?;
     while let Some(sequence) = length_at(input, 8) {
         let end = (1..input.len()).find(|at| input[*at..].starts_with(MAGIC)).unwrap_or(input.len());
         let mut segment = input[..end].to_vec();
