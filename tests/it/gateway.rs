@@ -258,7 +258,10 @@ fn callers_authenticate_with_tokens_but_not_certificates() {
         post(&gateway, "/v3/auth/user/add", &root, 200).await;
         post(&gateway, "/v3/auth/user/grant", json!({"user": "root", "role": "root"}), 200).await;
         post(&gateway, "/v3/auth/enable", "", 200).await;
-        assert!(curl().await.starts_with("CommonName of client"));
+        // This response can overtake the request body.
+        for _ in 0..20 {
+            assert!(curl().await.starts_with("CommonName of client"));
+        }
         let session = parse(&post(&gateway, "/v3/auth/authenticate", &root, 200).await);
         for (token, status) in [(session["token"].as_str().unwrap(), 200), ("wrong", 401)] {
             for (name, prefix) in

@@ -108,11 +108,9 @@ const WITHOUT: &[&str] = &[
     "process_network_transmit_bytes_total",
     "process_virtual_memory_max_bytes",
     "promhttp_",
-    // bbolt, whose commits, pages and defragmentation have no like here.
+    // bbolt commits and pages.
     "etcd_disk_backend_commit_",
-    "etcd_disk_backend_defrag_",
     "etcd_debugging_disk_backend_",
-    "etcd_disk_defrag_inflight",
     "etcd_mvcc_db_open_read_transactions",
     "etcd_debugging_mvcc_db_compaction_",
     "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",

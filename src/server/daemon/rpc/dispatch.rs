@@ -65,6 +65,9 @@ impl Dispatcher {
         R: Into<Response<A>>,
         F: Future<Output = Result<R, Status>>,
     {
+        if kind == Kind::Action && self.gate.is_joining() {
+            Box::pin(self.gate.wait_until_joined()).await;
+        }
         self.gate.admit_unary(request.metadata().as_ref(), kind == Kind::LocalRead)?;
         let call = self.authenticate(request).await;
         self.run(kind, call, handler).await.map(Into::into)

@@ -87,11 +87,26 @@ impl Gate {
         Ok(requires_leader)
     }
 
+    /// Returns whether this member has joined but has not yet applied the entry that added it.
+    pub(super) fn is_joining(&self) -> bool {
+        !self.is_founder && {
+            let members = self.state.members();
+            members.get(self.me).is_none() && !members.is_removed(self.me)
+        }
+    }
+
+    /// Waits for that entry, but at most for a request timeout. Clients do not retry a failed write.
+    pub(super) async fn wait_until_joined(&self) {
+        let mut status = self.handle.subscribe();
+        // The check that follows reports a timeout.
+        let _ = tokio::time::timeout(self.handle.request_timeout(), status.wait_for(|_| !self.is_joining()))
+            .await;
+    }
+
     fn check_voter(&self) -> Result<(), Status> {
         let members = self.state.members();
         match members.get(self.me) {
             Some(member) if member.is_learner => Err(status::not_for_learners()),
-            // It has yet to read in the log that it was added, and as what.
             None if !self.is_founder && !members.is_removed(self.me) => Err(status::not_yet_listed()),
             _ => Ok(()),
         }

@@ -159,6 +159,7 @@ impl Member {
             publish::attributes(&self.raft, &self.state, identity.me, &config.name, &client_urls).await;
             self.published.cancel();
             tracing::info!("ready to serve client requests");
+            self.check_peer_urls(config, identity);
             let maintenance = async {
                 publish::cluster_version(self.raft.clone(), self.state.clone()).await;
                 tokio::join!(self.compact(config), self.alarm(config)).0
@@ -178,6 +179,23 @@ impl Member {
             reason = self.raft.diverged() => Ok(Waited::Diverged(reason)),
             withdrawal = self.guard(config) => Ok(Waited::Withdrawn(withdrawal)),
             never = work => match never {},
+        }
+    }
+
+    /// Warns of a directory that was restored for another member, such as etcdutl's default one.
+    fn check_peer_urls(&self, config: &Config, identity: &Identity) {
+        let members = self.state.members();
+        let advertised: Vec<String> = config.advertise_peer.iter().map(ToString::to_string).collect();
+        if let Some(me) = members.get(identity.me)
+            && !advertised.iter().any(|url| me.peer_urls.contains(url))
+        {
+            tracing::warn!(
+                advertised = advertised.join(","),
+                listed = me.peer_urls.join(","),
+                voters = members.voters().count(),
+                "the cluster lists this member under other peer URLs; run member update, or restore the \
+                 snapshot again with this member's --name, --initial-advertise-peer-urls and --initial-cluster"
+            );
         }
     }
 

@@ -32,6 +32,7 @@ mod run;
 mod socket;
 mod systemd;
 mod tls;
+mod unread_body;
 
 pub use api_threads::api_runtime;
 pub use run::{Ended, Error, run};

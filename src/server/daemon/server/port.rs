@@ -22,6 +22,7 @@ use super::connection::Connection;
 use super::handshake::Handshakes;
 use super::header_trace;
 use super::socket::Listener;
+use super::unread_body::drain_on_drop;
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
 /// opens thousands of watches on one stream sends many (h2 0.4.16 and later).
@@ -166,7 +167,7 @@ pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermi
         if let Some(identity) = &identity {
             request.extensions_mut().insert(identity.clone());
         }
-        routes.call(request)
+        routes.call(drain_on_drop(request))
     });
     let io = TokioIo::new(Connection::new(stream, permit, http.header_timeout));
     let ended = match current.versions {
