@@ -89,6 +89,11 @@ impl From<Error> for Failure {
         if let Error::Deadline { last: Some(cause), .. } = &error {
             failure.text.insert_str(0, &log_line("warn", "call failed", &[("error", &cause.to_string())]));
         }
+        // A plaintext HTTP/2 client reads a TLS alert as an oversized frame.
+        if failure.text.contains("frame with invalid size") {
+            let hint = "the endpoint may use TLS; try an https:// endpoint with --cacert";
+            failure.text.insert_str(0, &log_line("warn", hint, &[]));
+        }
         failure
     }
 }

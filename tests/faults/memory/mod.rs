@@ -112,10 +112,9 @@ fn a_full_index_refuses_puts_until_keys_are_deleted() {
             assert_exhausted(&put(member.client(), 0, 1).await.unwrap_err(), "raise the memory limit");
         }
         assert_exhausted(&delete(&client, 0, keys).await.unwrap_err(), "keys per request");
-        for batch in 0..2 {
-            delete(&client, batch * 40_000, (batch + 1) * 40_000).await.unwrap();
-            compact(&client).await;
-        }
+        delete(&client, 0, 40_000).await.unwrap();
+        compact(&client).await;
+        delete(&client, 40_000, 80_000).await.unwrap();
         resume_writes(&mut cluster).await;
     });
 }

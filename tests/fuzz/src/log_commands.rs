@@ -6,7 +6,6 @@ use kvorum_proto::command::auth_change::AuthCommand;
 use kvorum_proto::command::envelope::Command;
 use kvorum_proto::{authpb, command as log, etcdserverpb as pb};
 use kvorum_state::apply::{self, Applier, Envelope};
-use kvorum_state::mvcc::{Op, TxnOp};
 use pb::request_op::Request;
 use prost::Message;
 
@@ -14,26 +13,14 @@ pub fn run(input: &[u8]) -> bool {
     let Ok(envelope) = Envelope::decode(input.to_vec().into()) else { return false };
     let encoded = envelope.encode();
     assert_eq!(Envelope::decode(encoded.clone()).expect("an encoded command decodes").encode(), encoded);
-    // The RPC layer rejects an empty key before it proposes a command, and a checkpoint cannot hold one.
-    let has_empty_key = match envelope.command.without_identity() {
-        apply::Command::Put(put) => put.key.is_empty(),
-        apply::Command::Txn(txn) => puts_empty_key(txn),
-        _ => false,
-    };
+    // Neither the RPC layer nor the leader accepts such a command.
+    let has_empty_key = envelope.command.puts_empty_key();
     let mut applier = sample_state();
     apply(&mut applier, envelope);
     if !has_empty_key {
         crate::checkpoint::assert_restorable(&applier.checkpoint());
     }
     true
-}
-
-fn puts_empty_key(txn: &TxnOp) -> bool {
-    txn.success.iter().chain(&txn.failure).any(|op| match op {
-        Op::Put(put) => put.key.is_empty(),
-        Op::Txn(nested) => puts_empty_key(nested),
-        _ => false,
-    })
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {

@@ -79,6 +79,7 @@ async fn the_leader_appends_no_forwarded_proposal_that_members_cannot_apply() {
         Proposal(Bytes::new()),
         codec::proposal(b"\xff"),
         codec::proposal(&unknown_field),
+        codec::proposal(&encode(put(""))),
         codec::proposal(&encode(Command::RaiseFeatureLevel(NEW))),
         codec::raise_level(NEW),
     ]

@@ -183,15 +183,18 @@ impl RaftNetworkV2<TypeConfig> for Client {
             return Err(NetworkError::new(&error).into());
         };
         tokio::select! {
-            closed = cancel => Err(closed.into()),
-            sent = snapshot::send(&self.shared, &self.peer, vote, saved) => match sent {
-                Ok(vote) => Ok(SnapshotResponse::new(vote)),
-                Err(error) => {
-                    tracing::warn!(peer = %self.peer.id, %error, "snapshot was not installed");
-                    Err(Unreachable::new(&error).into())
-                }
-            },
+                    closed = cancel => Err(closed.into()),
+                    sent = snapshot::send(&self.shared, &self.peer, vote, saved) => match sent {
+                        Ok(vote) => Ok(SnapshotResponse::new(vote)),
+                        Err(error) => {
+                            // An unreachable peer has already been reported.
+        if self.peer.control.is_up() {
+        tracing::warn!(peer = %self.peer.id, %error, "snapshot was not installed");
         }
+                            Err(Unreachable::new(&error).into())
+                        }
+                    },
+                }
     }
 
     async fn transfer_leader(

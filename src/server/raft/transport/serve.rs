@@ -296,6 +296,9 @@ async fn serve_forward(
 /// all of them, and again at each restart.
 fn check_forwarded(shared: &Shared, proposal: &Bytes) -> io::Result<()> {
     let command = codec::forwarded_envelope(proposal)?.command;
+    if command.puts_empty_key() {
+        return Err(bad("the proposal puts an empty key".into()));
+    }
     feature_level::require(shared, command.name(), command.feature_level())
         .and_then(|()| shared.retention.admit(&command))
         .and_then(|()| flow_control::check_wal_backlog(shared, proposal.len()))

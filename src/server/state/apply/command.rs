@@ -94,8 +94,18 @@ impl Command {
     pub fn may_put(&self) -> bool {
         match self {
             Command::Put(_) | Command::Lease(LeaseCommand::Grant { .. }) => true,
-            Command::Txn(op) => txn_puts(op),
+            Command::Txn(op) => txn_puts(op, |_| true),
             Command::AsUser { command, .. } => command.may_put(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether any branch puts the empty key, which a checkpoint cannot hold.
+    #[doc(hidden)]
+    pub fn puts_empty_key(&self) -> bool {
+        match self.without_identity() {
+            Command::Put(op) => op.key.is_empty(),
+            Command::Txn(op) => txn_puts(op, |op| op.key.is_empty()),
             _ => false,
         }
     }
@@ -121,10 +131,10 @@ impl Command {
     }
 }
 
-fn txn_puts(op: &TxnOp) -> bool {
+fn txn_puts(op: &TxnOp, matches: fn(&PutOp) -> bool) -> bool {
     op.success.iter().chain(&op.failure).any(|step| match step {
-        Op::Put(_) => true,
-        Op::Txn(op) => txn_puts(op),
+        Op::Put(op) => matches(op),
+        Op::Txn(op) => txn_puts(op, matches),
         Op::Range(_) | Op::Delete(_) => false,
     })
 }
