@@ -5,7 +5,7 @@ use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_proto::command::auth_change::AuthCommand;
 use kvorum_proto::command::envelope::Command;
 use kvorum_proto::{authpb, command as log, etcdserverpb as pb};
-use kvorum_state::apply::{self, Applier, Envelope};
+use kvorum_state::apply::{Applier, Envelope};
 use pb::request_op::Request;
 use prost::Message;
 
