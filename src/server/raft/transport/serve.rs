@@ -154,6 +154,8 @@ async fn serve_append(shared: &Arc<Shared>, reader: FrameReader, mut writer: Fra
     let hearing = Arc::clone(shared);
     let requests = stream::unfold((reader, hearing), |(mut reader, shared)| async move {
         let request = match reader.next().await.and_then(Request::get) {
+            // openraft reads this stream in its own task, and logs an error for an append after shutdown.
+            _ if shared.stop.is_cancelled() => return None,
             Ok(Request::Append(request)) if admit_append(&shared, &request) => request,
             // The answers already owed still go out; the connection ends behind them.
             Ok(_) | Err(_) => return None,
