@@ -41,11 +41,6 @@ impl Lease {
         Arc::clone(&self.keys)
     }
 
-    /// Returns an upper bound on the remaining seconds that is at least 1.
-    pub fn remaining_ttl(&self) -> i64 {
-        self.ttl.saturating_sub_unsigned(self.idle().as_secs()).max(1)
-    }
-
     /// Returns whether the log has a renewal of this lease in `term`.
     pub fn is_renewed_in(&self, term: Term) -> bool {
         self.renewed_in == term
