@@ -61,7 +61,7 @@ const RULES: &[Rule] = &[
             "server/daemon/rpc/access/options.rs",
             "server/daemon/server/",
             "shared/tls/",
-            "tools/ctl/",
+            "tools/",
             "shared/telemetry/",
             "shared/core/yaml/mod.rs",
             "shared/proto/build.rs",

@@ -1,0 +1,1 @@
+//! Backups, change archives, restore and migration.
