@@ -46,6 +46,7 @@ impl Writes {
             Command::Put(put) => writes.put_bytes = put.key.len() + put.value.len(),
             Command::DeleteRange(delete) => writes.add_delete(&delete.range),
             Command::Txn(txn) => writes.add_txn(txn),
+            Command::Standby(step) => writes.put_bytes = step.0.encoded_len(),
             _ => {}
         }
         writes

@@ -9,7 +9,7 @@ use kvorum_core::recovery::Position;
 use kvorum_core::types::{LeaseId, MemberId};
 use kvorum_state::apply::{Checkpoint, Command};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::change::{self, Condition};
@@ -47,21 +47,27 @@ impl Handle {
     /// [`Error::TooManyRequests`] before it is sent; [`Error::Rejected`] when it
     /// was applied and refused; after the others but [`Error::Stopped`] it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
+        let permit = self.admit(&command).await?;
+        self.shared.propose_with_permit(command, self.shared.max_request_bytes, permit).await
+    }
+
+    /// Checks the feature level and this member's resources.
+    pub(super) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
         let shared = &*self.shared;
         if command.feature_level() > shared.state.feature_level() {
             // A new or restarted cluster may be about to reach the level.
             Box::pin(feature_level::wait_until_settled(shared)).await;
             feature_level::require(shared, command.name(), command.feature_level())?;
         }
-        let permit = flow_control::admit(&self.shared, &command).await?;
+        let permit = flow_control::admit(&self.shared, command).await?;
         if command.may_put() {
             capacity::admit_put(&self.shared).await?;
         }
-        shared.retention.admit(&command)?;
+        shared.retention.admit(command)?;
         if shared.committed() > shared.applied.index() + BACKLOG_MAX {
             return Err(Error::TooManyRequests);
         }
-        shared.propose_with_permit(command, shared.max_request_bytes, permit).await
+        Ok(permit)
     }
 
     /// Renews a lease at the leader. Returns its TTL in seconds, or `None` if it does not exist.

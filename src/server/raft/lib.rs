@@ -67,6 +67,7 @@ mod read_index;
 mod retention;
 mod salvage;
 mod shared;
+mod standby;
 mod start;
 mod state_machine;
 mod status;
@@ -94,6 +95,8 @@ pub use self::position::inspect;
 pub use self::probes::ClockDifference;
 pub use self::proposals::Proposed;
 pub use self::shared::OnApplied;
+#[doc(hidden)]
+pub use self::standby::ImportQueue;
 pub use self::start::{Start, start};
 pub use self::status::{Role, Status};
 pub use self::surgery::{Anew, begin_anew};

@@ -17,7 +17,7 @@ use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime;
-use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, SetOnce, watch};
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, SetOnce, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -123,14 +123,22 @@ impl Shared {
         bytes_max: usize,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Proposed, Error> {
+        self.enqueue(command, bytes_max, permit)?.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Queues a proposal. Proposals enter the log in this order, unless they have to be sent again.
+    pub(super) fn enqueue(
+        &self,
+        command: Command,
+        bytes_max: usize,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<oneshot::Receiver<Result<Proposed, Error>>, Error> {
         let sequence = self.proposals.next_sequence();
         let envelope = Envelope { id: ProposalId { origin: self.me, sequence }, command }.encode();
         if envelope.len() > bytes_max {
             return Err(Error::TooLarge);
         }
-        let response = self.proposals.add(sequence, codec::proposal(&envelope), permit);
-        drop(envelope);
-        response.await.unwrap_or(Err(Error::Stopped))
+        Ok(self.proposals.add(sequence, codec::proposal(&envelope), permit))
     }
 
     /// Starts blocking work on the storage engine in another thread.

@@ -29,7 +29,7 @@ use super::shared::{OnApplied, Shared};
 use super::types::{
     Entry, LogId, Membership, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, client_index,
 };
-use super::{lease, maintenance};
+use super::{lease, maintenance, standby};
 
 /// Entries applied before other tasks of the Raft thread get their turn (a heartbeat must not wait).
 const TURN_ENTRIES: usize = 128;
@@ -81,7 +81,17 @@ impl Worker {
         let took = begun.elapsed();
         self.apply_seconds.observe(what, applied.outcome.is_ok(), took);
         self.shared.metrics.server.worked(what, took);
-        (self.on_applied)(applied.revision, &applied.events);
+        if let Ok(Outcome::Standby { import, is_transition: true }) = &applied.outcome {
+            standby::observe_transition(&self.shared, import);
+        }
+        if applied.events.first().is_some_and(|event| event.kv.mod_revision < applied.revision) {
+            // A standby has replayed several revisions.
+            for events in applied.events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
+                (self.on_applied)(events[0].kv.mod_revision, events);
+            }
+        } else {
+            (self.on_applied)(applied.revision, &applied.events);
+        }
         applied.outcome.inspect(|outcome| lease::observe(&self.shared, outcome))
     }
 }

@@ -9,4 +9,6 @@ pub mod auth;
 pub mod apply;
 #[doc(hidden)]
 pub mod engine;
+#[doc(hidden)]
+pub mod standby;
 pub mod watch;

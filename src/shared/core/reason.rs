@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The gRPC metadata key under which an error carries its [`ReasonCode`].
 pub const REASON_HEADER: &str = "kvorum-reason";
 
-/// Why a member does not serve (`reasonCode` in `/kvorum/state`), or why it refused a membership change
+/// Why a member does not serve (`reasonCode` in `/kvorum/state`), or why it refused a request
 /// ([`REASON_HEADER`]). The names are stable. Kvorum 0.1 sends no codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -52,6 +52,25 @@ pub enum ReasonCode {
     MembershipChanged,
     /// Only the operator may change the membership.
     MembershipManaged,
+    /// The member does not know the service credential of the request.
+    CredentialRejected,
+
+    /// The cluster refuses this client request until it is promoted.
+    Standby,
+    /// An import cannot begin, because the cluster holds its own data.
+    StandbyNotEmpty,
+    /// The import has ended with a promotion.
+    StandbyPromoted,
+    /// The session is not the current import's.
+    StandbyFenced,
+    /// The import's phase does not allow the request.
+    StandbyWrongPhase,
+    /// The request does not continue where the import stands.
+    StandbyOutOfOrder,
+    /// The imported data is malformed or contradicts earlier data.
+    StandbyInvalid,
+    /// The imported data exceeds the quota, a disk or a memory limit.
+    StandbyNoSpace,
 
     /// A code from a later release.
     #[serde(other)]

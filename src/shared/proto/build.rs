@@ -3,16 +3,24 @@
 use std::io::{Error, Result};
 use std::path::PathBuf;
 
-const FILES: [&str; 6] =
-    ["rpc.proto", "auth_service.proto", "lock.proto", "election.proto", "command.proto", "health.proto"];
+const FILES: [&str; 7] = [
+    "rpc.proto",
+    "auth_service.proto",
+    "lock.proto",
+    "election.proto",
+    "command.proto",
+    "health.proto",
+    "standby.proto",
+];
 
 /// Messages that hold a password, a hash or a token. `lib.rs` implements `Debug` for them without their fields.
-const SECRET_MESSAGES: [&str; 5] = [
+const SECRET_MESSAGES: [&str; 6] = [
     ".authpb.User",
     ".etcdserverpb.AuthenticateRequest",
     ".etcdserverpb.AuthenticateResponse",
     ".etcdserverpb.AuthUserAddRequest",
     ".etcdserverpb.AuthUserChangePasswordRequest",
+    ".kvorumpb.StageRequest",
 ];
 
 fn main() -> Result<()> {

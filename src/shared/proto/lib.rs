@@ -32,6 +32,11 @@ pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
 
+/// The Standby service, which imports data for restore and migration (`kvorumpb`).
+pub mod kvorumpb {
+    tonic::include_proto!("kvorumpb");
+}
+
 /// The gRPC health checking protocol.
 pub mod health {
     tonic::include_proto!("grpc.health.v1");
@@ -64,4 +69,5 @@ redact!(
     etcdserverpb::AuthenticateResponse,
     etcdserverpb::AuthUserAddRequest,
     etcdserverpb::AuthUserChangePasswordRequest,
+    kvorumpb::StageRequest,
 );

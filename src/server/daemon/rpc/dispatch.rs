@@ -9,10 +9,11 @@ use std::task::Poll;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use http::HeaderMap;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::access::{Access, Caller, Guarded};
 use super::gate::Gate;
+use super::standby_gate::StandbyGate;
 
 /// An authorized request.
 pub(super) struct Call<Q> {
@@ -48,6 +49,7 @@ pub(super) type ResponseStream<A> = BoxStream<'static, Result<A, Status>>;
 #[derive(Clone)]
 pub(super) struct Dispatcher {
     pub(super) gate: Arc<Gate>,
+    pub(super) standby: StandbyGate,
     pub(super) access: Access,
     /// Converts a denial to the error that the service reports.
     pub(super) map_denial: fn(Status) -> Status,
@@ -69,8 +71,13 @@ impl Dispatcher {
             Box::pin(self.gate.wait_until_joined()).await;
         }
         self.gate.admit_unary(request.metadata().as_ref(), kind == Kind::LocalRead)?;
+        let session = self.standby.admit(kind).await?;
         let call = self.authenticate(request).await;
-        self.run(kind, call, handler).await.map(Into::into)
+        let response = self.run(kind, call, handler).await;
+        if kind != Kind::Action {
+            self.standby.confirm(session, Code::Unavailable)?;
+        }
+        response.map(Into::into)
     }
 
     pub(super) async fn server_stream<Q, A, S, F>(
@@ -86,8 +93,10 @@ impl Dispatcher {
         F: Future<Output = Result<S, Status>>,
     {
         let interrupt = self.gate.admit_stream(request.metadata().as_ref(), kind == Kind::LocalRead)?;
+        let session = self.standby.admit(kind).await?;
         let call = self.authenticate(request).await;
-        Ok(Response::new(interruptible(self.run(kind, call, handler).await?, interrupt)))
+        let responses = self.run(kind, call, handler).await?;
+        Ok(Response::new(interruptible(responses.map(self.confirm_each(session)), interrupt)))
     }
 
     pub(super) async fn bidi_stream<Q, A, S>(
@@ -101,10 +110,17 @@ impl Dispatcher {
         S: Stream<Item = Result<A, Status>> + Send + 'static,
     {
         let interrupt = self.gate.admit_stream(request.metadata().as_ref(), false)?;
+        let session = self.standby.admit(Kind::Read).await?;
         let Call { caller, headers, message, .. } = self.authenticate(request).await;
         let message = authorize_each(self.access.clone(), caller.clone(), message);
         let responses = handler(Call { caller, headers, message, _authorized: () });
-        Ok(Response::new(interruptible(responses, interrupt)))
+        Ok(Response::new(interruptible(responses.map(self.confirm_each(session)), interrupt)))
+    }
+
+    /// Returns a function that fails a stream's responses once another import has begun.
+    fn confirm_each<A>(&self, session: u64) -> impl Fn(Result<A, Status>) -> Result<A, Status> + use<A> {
+        let standby = self.standby.clone();
+        move |response| standby.confirm(session, Code::Aborted).and(response)
     }
 
     /// Runs a request that one service makes to another, with the permissions of `caller`.

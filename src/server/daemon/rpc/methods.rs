@@ -11,6 +11,7 @@ use kvorum_proto::etcdserverpb::{
     self as pb, auth_server, cluster_server, kv_server, lease_server, maintenance_server, watch_server,
 };
 use kvorum_proto::health::{self, health_server};
+use kvorum_proto::kvorumpb::{self, StandbyStatus, standby_server};
 use kvorum_proto::v3electionpb::{self as election, election_server};
 use kvorum_proto::v3lockpb::{self as lock, lock_server};
 use kvorum_telemetry::metrics::RpcKind;
@@ -29,6 +30,7 @@ use super::kv::Kv;
 use super::lease::Lease;
 use super::maintenance::Maintenance;
 use super::middleware::Routes;
+use super::standby::Standby;
 use super::watch::Watch;
 
 /// A service's handlers behind the dispatcher.
@@ -176,6 +178,19 @@ service! {
     Unary "Leader" leader(election::LeaderRequest) -> election::LeaderResponse, read;
     Unary "Resign" resign(election::ResignRequest) -> election::ResignResponse, action;
     ServerStream "Observe" observe(election::LeaderRequest) -> ObserveStream<election::LeaderResponse>, read;
+}
+
+service! {
+    Standby: standby_server::{Standby, StandbyServer};
+    Unary "Begin" begin(kvorumpb::BeginRequest) -> StandbyStatus, action;
+    Unary "Load" load(kvorumpb::LoadRequest) -> StandbyStatus, action;
+    Unary "Follow" follow(kvorumpb::FollowRequest) -> StandbyStatus, action;
+    Unary "Replay" replay(kvorumpb::ReplayRequest) -> StandbyStatus, action;
+    Unary "Compact" compact(kvorumpb::CompactRequest) -> StandbyStatus, action;
+    Unary "Promote" promote(kvorumpb::PromoteRequest) -> StandbyStatus, action;
+    Unary "Stage" stage(kvorumpb::StageRequest) -> StandbyStatus, action;
+    Unary "Status" status(kvorumpb::StatusRequest) -> StandbyStatus, read;
+    Unary "Scan" scan(kvorumpb::ScanRequest) -> kvorumpb::ScanResponse, read;
 }
 
 service! {

@@ -31,6 +31,8 @@ mod quota;
 mod range_stream;
 mod reads;
 mod snapshot;
+mod standby;
+mod standby_gate;
 mod status;
 mod uploads;
 mod watch;
@@ -48,7 +50,7 @@ use axum::routing::{any, post};
 use http::{Request, Response};
 use kvorum_core::clock::Clock;
 use kvorum_core::types::{ClusterId, MemberId};
-use kvorum_raft::Handle;
+use kvorum_raft::{Handle, ImportQueue};
 use kvorum_state::apply::State;
 use kvorum_state::watch::Hub;
 use kvorum_telemetry::metrics::Metrics;
@@ -71,6 +73,8 @@ use self::quota::Quota;
 pub(crate) use self::reads::FRAME_BYTES;
 use self::reads::Reads;
 use self::snapshot::Snapshots;
+use self::standby::Standby;
+use self::standby_gate::{Availability, StandbyGate};
 use self::uploads::Uploads;
 pub(crate) use self::uploads::stream_window_bytes;
 use self::watch::Watch;
@@ -172,7 +176,23 @@ impl Services {
         tokio::spawn(gate::watch_leader(Arc::downgrade(&gate), self.limits.election, self.clock.clone()));
         let access =
             Access::new(self.auth.clone(), self.handle.clone(), self.state.clone(), self.clock.clone());
-        Dispatcher { gate, access, map_denial: std::convert::identity }
+        let standby = self.standby_gate(Availability::Always);
+        Dispatcher { gate, standby, access, map_denial: std::convert::identity }
+    }
+
+    fn standby_gate(&self, availability: Availability) -> StandbyGate {
+        StandbyGate { handle: self.handle.clone(), state: self.state.clone(), availability }
+    }
+
+    fn standby(&self, reads: Arc<Reads>) -> Arc<Standby> {
+        Arc::new(Standby {
+            headers: self.headers(),
+            consensus: self.consensus(),
+            queue: ImportQueue::new(self.handle.clone()),
+            reads,
+            quota_bytes: u64::try_from(self.limits.quota_bytes).ok(),
+            message_bytes_max: self.limits.message_bytes_max(),
+        })
     }
 
     fn register_data_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) {
@@ -184,6 +204,7 @@ impl Services {
             bytes: u64::try_from(limits.quota_bytes).ok(),
         };
         let reads = Reads::new(self.state.store().clone(), limits);
+        self.standby(reads.clone()).register(routes, dispatcher);
         let kv = Kv::new(
             self.headers(),
             quota.clone(),
@@ -210,9 +231,12 @@ impl Services {
             clock: self.clock.clone(),
             draining: self.draining.clone(),
         });
-        backend.kv.clone().register(routes, dispatcher);
+        let gated =
+            |availability| Dispatcher { standby: self.standby_gate(availability), ..dispatcher.clone() };
+        backend.kv.clone().register(routes, &gated(Availability::ReadsWhileFollowing));
+        backend.watch.clone().register(routes, &gated(Availability::ReadsWhileFollowing));
+        let dispatcher = &gated(Availability::AfterPromotion);
         backend.lease.clone().register(routes, dispatcher);
-        backend.watch.clone().register(routes, dispatcher);
         let dispatcher = &Dispatcher { map_denial: concurrency::to_outer_error, ..dispatcher.clone() };
         Arc::new(Lock(backend.clone())).register(routes, dispatcher);
         Arc::new(Election(backend)).register(routes, dispatcher);
@@ -238,7 +262,12 @@ impl Services {
             headers: self.headers(),
             handle: self.handle.clone(),
             consensus: self.consensus(),
-            snapshots: Snapshots::new(self.handle.clone(), self.metrics.clone(), self.draining.clone()),
+            snapshots: Snapshots::new(
+                self.headers(),
+                self.standby_gate(Availability::AfterPromotion),
+                self.metrics.clone(),
+                self.draining.clone(),
+            ),
             quota_bytes: self.limits.quota_bytes,
             metrics: self.metrics.clone(),
         };

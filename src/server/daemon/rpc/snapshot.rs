@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use kvorum_proto::etcdserverpb::SnapshotResponse;
-use kvorum_raft::Handle;
 use kvorum_snapshot::{Export, STORAGE_VERSION};
 use kvorum_state::apply::Checkpoint;
 use kvorum_telemetry::metrics::Metrics;
@@ -17,8 +16,11 @@ use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Code, Status};
 
+use super::dispatch::Kind;
+use super::header::Headers;
+use super::standby_gate::StandbyGate;
 use super::status;
 
 /// Each save occupies a thread and keeps compacted history in memory.
@@ -30,25 +32,35 @@ const CHUNK_BYTES: usize = 32 * 1024;
 const QUEUED_CHUNKS: usize = 16;
 
 pub(super) struct Snapshots {
-    handle: Handle,
+    headers: Headers,
+    /// A snapshot of a standby would lack leases and users.
+    standby: StandbyGate,
     metrics: Metrics,
     draining: CancellationToken,
     slots: Arc<Semaphore>,
 }
 
 impl Snapshots {
-    pub(super) fn new(handle: Handle, metrics: Metrics, draining: CancellationToken) -> Self {
-        Self { handle, metrics, draining, slots: Arc::new(Semaphore::new(CONCURRENT_SAVES_MAX)) }
+    pub(super) fn new(
+        headers: Headers,
+        standby: StandbyGate,
+        metrics: Metrics,
+        draining: CancellationToken,
+    ) -> Self {
+        Self { headers, standby, metrics, draining, slots: Arc::new(Semaphore::new(CONCURRENT_SAVES_MAX)) }
     }
 
     /// Starts a save. Needs no leader, so it also works after quorum loss.
     pub(super) async fn save(&self) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
+        let session = self.standby.admit(Kind::Read).await?;
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "this member is already sending {CONCURRENT_SAVES_MAX} snapshots; retry later or use another member"
             ))
         })?;
-        let state = self.handle.checkpoint().await.map_err(status::of_raft)?;
+        let state = self.headers.handle.checkpoint().await.map_err(status::of_raft)?;
+        self.standby.confirm(session, Code::Unavailable)?;
+        let mut header = self.headers.at(state.revision());
         let (queue, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let writer = ChunkWriter::new(queue, self.draining.clone(), STALL_TIMEOUT);
         let seconds = self.metrics.disk.backend_snapshot.clone();
@@ -62,7 +74,10 @@ impl Snapshots {
             let error = result.unwrap_or_else(|panic| Err(io::Error::other(panic))).err();
             std::future::ready(error.map(|error| Err(to_status(&error))))
         });
-        Ok(ReceiverStream::new(chunks).map(Ok).chain(failure).boxed())
+        // The first response states the snapshot's revision.
+        let chunks =
+            ReceiverStream::new(chunks).map(move |chunk| SnapshotResponse { header: header.take(), ..chunk });
+        Ok(chunks.map(Ok).chain(failure).boxed())
     }
 }
 
@@ -142,7 +157,6 @@ impl Write for ChunkWriter {
 #[cfg(test)]
 mod tests {
     use kvorum_state::apply::Applier;
-    use tonic::Code;
 
     use super::*;
 

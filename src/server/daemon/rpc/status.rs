@@ -5,7 +5,7 @@ use kvorum_core::membership::Refusal;
 use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_raft as raft;
 use kvorum_state::apply::Rejection;
-use kvorum_state::mvcc;
+use kvorum_state::{mvcc, standby};
 use tonic::{Code, Status};
 
 use super::parse::Invalid;
@@ -100,6 +100,7 @@ pub(super) fn of_rejection(rejection: Rejection) -> Status {
         Rejection::NoSpace => etcdserver(Code::ResourceExhausted, "mvcc: database space exceeded"),
         Rejection::Corrupt => etcdserver(Code::DataLoss, "corrupt cluster"),
         Rejection::Membership(refusal) => of_refusal(refusal),
+        Rejection::Standby(refusal) => of_standby(&refusal),
         // Whoever proposed it has its answer already; nobody waits for this one.
         Rejection::AlreadyApplied => broken("applying a duplicate proposal"),
     }
@@ -120,7 +121,25 @@ pub(super) fn of_refusal(refusal: Refusal) -> Status {
         Refusal::NotEnoughStarted => (Code::Unknown, ReasonCode::NotEnoughStarted),
         Refusal::Unhealthy => (Code::Unavailable, ReasonCode::UnhealthyCluster),
     };
-    let mut status = etcdserver(code, &refusal.to_string());
+    with_reason(code, reason, &refusal.to_string())
+}
+
+pub(super) fn of_standby(refusal: &standby::Refusal) -> Status {
+    let code = match refusal.reason {
+        ReasonCode::StandbyInvalid => Code::InvalidArgument,
+        ReasonCode::StandbyNoSpace => Code::ResourceExhausted,
+        _ => Code::FailedPrecondition,
+    };
+    with_reason(code, refusal.reason, &refusal.to_string())
+}
+
+/// Streams use Aborted, because etcd's client would resume a watch in the new history after Unavailable.
+pub(super) fn import_restarted(code: Code) -> Status {
+    with_reason(code, ReasonCode::Standby, "a new import has replaced the standby's data; read it again")
+}
+
+pub(super) fn with_reason(code: Code, reason: ReasonCode, text: &str) -> Status {
+    let mut status = etcdserver(code, text);
     if let Ok(name) = reason.to_string().parse() {
         status.metadata_mut().insert(REASON_HEADER, name);
     }

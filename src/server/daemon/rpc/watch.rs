@@ -21,7 +21,7 @@ use kvorum_state::watch::{
 use prometheus::IntCounter;
 use rand::Rng;
 use tokio::task::AbortHandle;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::dispatch::{Call, MessageError, RequestStream};
 use super::encoding::Outgoing;
@@ -110,6 +110,7 @@ impl Watch {
                     CloseReason::Stopped => status::stopped(),
                     CloseReason::Unreadable => Status::internal("grpc: error unmarshalling request"),
                     CloseReason::Storage => status::of_store(mvcc::Error::Storage),
+                    CloseReason::ImportRestarted => status::import_restarted(Code::Aborted),
                 });
             }
         }))

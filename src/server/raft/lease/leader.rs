@@ -25,6 +25,13 @@ const TICK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Timers(Mutex<Option<(Lessor, Instant)>>);
 
+impl Timers {
+    /// Discards the lessor. The next use creates one from the lease table.
+    pub(crate) fn reset(&self) {
+        self.0.lock().take();
+    }
+}
+
 /// Returns the current term if this member leads and has applied all entries of earlier terms.
 fn leading_term(shared: &Shared) -> Option<Term> {
     let status = shared.status();

@@ -18,6 +18,7 @@ use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
 use crate::mvcc::{Event, IsAwaited, SOON_DONE_KEYS, WriteTxn};
+use crate::standby::{self, Phase, Refusal, Step};
 
 /// A command is long if it copies more users and roles than this, or checks more lease keys.
 const MAX_INLINE_AUTH_STEPS: usize = 1000;
@@ -26,7 +27,7 @@ const MAX_INLINE_AUTH_STEPS: usize = 1000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub outcome: Result<Outcome, Rejection>,
-    /// What changed in the key space, in order; all of it at `revision`.
+    /// What changed in the key space, in order. Only a standby's replay has events before `revision`.
     pub events: Vec<Event>,
     /// The store's revision now.
     pub revision: Revision,
@@ -67,6 +68,7 @@ impl Applier {
                 !matches!(**command, AuthCommand::Login(_))
                     && self.state.auth().entry_count() > MAX_INLINE_AUTH_STEPS
             }
+            Command::Standby(_) => true,
             Command::AsUser { identity, command } => {
                 self.is_long(command)
                     || Policy::lease_check_cost(&self.state.auth(), &identity.user, command)
@@ -153,6 +155,9 @@ impl Applier {
     }
 
     pub(crate) fn install(&mut self, restored: Restored) {
+        if let Some(import) = &restored.cluster.import {
+            self.state.enter_session(import);
+        }
         // The skipped entries may have revoked tokens. Permissions change first, because they guard the new keys.
         self.state.sessions().clear();
         self.state.set_auth(Arc::new(restored.auth));
@@ -178,6 +183,9 @@ impl Applier {
         }
         let cluster = self.state.cluster();
         let command = envelope.command.without_identity();
+        if cluster.standby_phase().is_some_and(|phase| !is_allowed_on_standby(command, phase)) {
+            return Err(Refusal::not_promoted().into());
+        }
         if cluster.alarms.has(AlarmKind::Corrupt) && touches_keys(command) {
             return Err(Rejection::Corrupt);
         }
@@ -205,6 +213,7 @@ impl Applier {
             Command::Txn(op) => self.write(|txn| Ok(Outcome::Txn(txn.txn(&op, &self.state, is_awaited)?))),
             Command::Lease(command) => self.execute_lease(index, term, command),
             Command::Auth(command) => self.execute_auth(&command),
+            Command::Standby(step) => self.execute_standby(index, *step),
             Command::AsUser { command, .. } => self.execute(index, term, *command, is_awaited),
             Command::Compact { revision, .. } => {
                 let done = self.write(|txn| {
@@ -280,6 +289,26 @@ impl Applier {
         Ok(Done { outcome: Outcome::Applied, revision: self.state.store().revision(), events: Vec::new() })
     }
 
+    fn execute_standby(&self, index: LogIndex, step: Step) -> Result<Done, Rejection> {
+        let phase = self.state.cluster().import.as_ref().map(|import| import.phase);
+        let (import, events) = standby::apply(&self.state, index, step.0)?;
+        let has_begun = import.session == index.0;
+        let done = self.alter(|cluster| {
+            if has_begun {
+                // The data that filled the disk is gone. A member that is still full raises its alarm again.
+                for alarm in cluster.alarms.to_vec() {
+                    cluster.alarms.clear(alarm.member, Some(AlarmKind::NoSpace));
+                }
+            }
+            cluster.import = Some(import.clone());
+            Outcome::Standby {
+                is_transition: has_begun || phase != Some(import.phase),
+                import: Box::new(import),
+            }
+        });
+        Ok(Done { events, ..done })
+    }
+
     fn revoke(&self, id: LeaseId) -> Result<Done, Rejection> {
         let lease = self.state.leases_mut().remove(id).ok_or(Rejection::LeaseNotFound)?;
         self.write(|txn| {
@@ -338,6 +367,17 @@ struct Done {
     events: Vec<Event>,
 }
 
+fn is_allowed_on_standby(command: &Command, phase: Phase) -> bool {
+    match command {
+        Command::Standby(_) => true,
+        // Auto-compaction. A client's request does not get this far.
+        Command::Compact { .. } => phase == Phase::Following,
+        // After a quorum-loss recovery, the importer sends the lost revisions again.
+        Command::BumpRevision { .. } => false,
+        _ => !touches_keys(command),
+    }
+}
+
 /// What the alarm CORRUPT forbids.
 fn touches_keys(command: &Command) -> bool {
     matches!(
@@ -346,6 +386,7 @@ fn touches_keys(command: &Command) -> bool {
             | Command::DeleteRange(_)
             | Command::Txn(_)
             | Command::Compact { .. }
+            | Command::Standby(_)
             | Command::Lease(
                 LeaseCommand::Grant { .. } | LeaseCommand::Revoke(_) | LeaseCommand::Expire { .. }
             )

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! checkpoint = "KVORUMCP", u32 version, section position, section cluster, section proposals,
-//!              sections leases and auth (since version 2), key space
+//!              sections leases and auth (since version 2), section upload (if the import has one), key space
 //! key space  = section records (any number), section end | section manifest (since version 2)
 //! section    = u8 tag, u64 length of content, content, u32 CRC-32C of tag, length and content
 //!
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
 //!              u64 number of hashes, each: u32 hash, i64 compacted revision, i64 hashed revision
-//! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."}
+//! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."},
+//!              and "import" if one has begun (`standby::Import`)
 //! 3 proposals  u64 number of origins, each: u64 member, u64 number of runs, each: u64 highest sequence,
 //!              256 times u64 bits of applied sequences (`apply::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
@@ -16,6 +17,7 @@
 //! 6 leases     the lease table (`lease::table`)
 //! 7 auth       users and roles: the protobuf message `command.AuthImage`
 //! 8 manifest   the blocks in this member's segments (`mvcc::manifest`); never sent to a peer
+//! 9 upload     the received bytes of an unfinished `kvorumpb.Step`
 //! ```
 //! Fixed integers are little-endian. Nothing follows the key space.
 //!
@@ -36,6 +38,7 @@ use super::state::Cluster;
 use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Frozen, HashKv, Manifest, Rebuilt};
+use crate::standby::Phase;
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
 const LATEST_VERSION: u32 = FeatureLevel::LATEST.0 + 1;
@@ -53,6 +56,7 @@ enum Tag {
     Leases = 6,
     Auth = 7,
     Manifest = 8,
+    Upload = 9,
 }
 
 impl Tag {
@@ -66,6 +70,7 @@ impl Tag {
             Tag::Leases => "leases",
             Tag::Auth => "auth",
             Tag::Manifest => "manifest",
+            Tag::Upload => "upload",
         }
     }
 }
@@ -127,6 +132,9 @@ impl Checkpoint {
             write_section(out, Tag::Leases, &self.leases.encode())?;
             write_section(out, Tag::Auth, &self.auth.export().encode_to_vec())?;
         }
+        if let Some(upload) = self.cluster.import.as_ref().and_then(|import| import.upload.as_ref()) {
+            write_section(out, Tag::Upload, &upload.parts.concat())?;
+        }
         Ok(())
     }
 
@@ -137,11 +145,13 @@ impl Checkpoint {
     /// Returns whether a stored checkpoint refers to segments.
     pub(crate) fn has_manifest(from: &mut dyn Read) -> Result<bool, RestoreError> {
         let mut input = Input { from };
-        if input.read_head()?.1.feature_level == FeatureLevel::BASE {
+        let (_, cluster) = input.read_head()?;
+        if cluster.feature_level == FeatureLevel::BASE {
             return Ok(false);
         }
         [Tag::Proposals, Tag::Leases, Tag::Auth]
             .into_iter()
+            .chain(cluster.import.and_then(|import| import.upload).map(|_| Tag::Upload))
             .try_for_each(|tag| input.read_section(tag).map(drop))?;
         Ok(input.read_array(Tag::Records.name())? == [Tag::Manifest as u8])
     }
@@ -268,7 +278,7 @@ impl Restored {
     /// Reads a checkpoint. From feature level 1 on, its records are written to `segments` as they arrive.
     pub(crate) fn read(from: &mut dyn Read, segments: Option<&Segments>) -> Result<Self, RestoreError> {
         let mut input = Input { from };
-        let (position, cluster) = input.read_head()?;
+        let (position, mut cluster) = input.read_head()?;
         let (index, term, mut space) = read_position(position)
             .and_then(|(index, term, space)| Ok((index, term, space?)))
             .map_err(|reason| content(Tag::Position, reason))?;
@@ -282,6 +292,12 @@ impl Restored {
             auth = AuthImage::decode(input.read_section(Tag::Auth)?)
                 .map(AuthStore::import)
                 .map_err(|error| content(Tag::Auth, error.to_string()))?;
+        }
+        if let Some(upload) = cluster.import.as_mut().and_then(|import| import.upload.as_mut()) {
+            upload.parts = vec![input.read_section(Tag::Upload)?];
+        }
+        if cluster.standby_phase() == Some(Phase::Loading) {
+            space.keep_loading();
         }
         let segments = segments.filter(|_| cluster.feature_level > FeatureLevel::BASE);
         let has_manifest = input.read_key_space(&mut space, segments)?;

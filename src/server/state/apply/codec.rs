@@ -10,7 +10,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{LeaseId, LogIndex, MemberId, Revision, Term};
 use kvorum_proto::command::{self as proto, envelope};
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use prost::Message;
 
 use super::command::{Command, DecodeError, Envelope, ProposalId};
@@ -18,6 +18,7 @@ use crate::lease::LeaseCommand;
 use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, RangeOp, Sort, SortTarget, TxnOp,
 };
+use crate::standby::Step;
 
 impl Envelope {
     /// The bytes that the log carries.
@@ -51,7 +52,7 @@ impl Envelope {
 
 /// Decodes a message and rejects unknown fields, because members would diverge if only some of them ignored one.
 /// Members write the shortest encoding, so a message that shrinks when it is encoded again has lost a field.
-fn decode_strictly<M: Message + Default>(bytes: Bytes) -> Result<M, DecodeError> {
+pub(crate) fn decode_strictly<M: Message + Default>(bytes: Bytes) -> Result<M, DecodeError> {
     let length = bytes.len();
     let message = M::decode(bytes).map_err(unreadable)?;
     if message.encoded_len() != length {
@@ -105,6 +106,9 @@ fn to_proto(command: &Command) -> envelope::Command {
         Command::Auth(command) => {
             envelope::Command::Auth(proto::AuthChange { auth_command: Some((**command).clone()) })
         }
+        Command::Standby(step) => {
+            envelope::Command::Standby(kvorumpb::Step { request: Some(step.0.clone()) })
+        }
         Command::AsUser { command, .. } => to_proto(command),
     }
 }
@@ -156,6 +160,9 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
         envelope::Command::RaiseFeatureLevel(level) => Command::RaiseFeatureLevel(FeatureLevel(level)),
         envelope::Command::Auth(change) => {
             Command::Auth(Box::new(change.auth_command.ok_or_else(|| missing("auth command"))?))
+        }
+        envelope::Command::Standby(step) => {
+            Command::Standby(Box::new(Step(step.request.ok_or_else(|| missing("standby step"))?)))
         }
         envelope::Command::LeaseGrant(op) => {
             Command::Lease(LeaseCommand::Grant { id: LeaseId(op.id), ttl: op.ttl })

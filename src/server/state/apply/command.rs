@@ -10,6 +10,7 @@ use kvorum_core::types::{MemberId, Revision};
 use crate::auth::{self, AuthCommand, Identity};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{DeleteOp, Op, PutOp, TxnOp};
+use crate::standby::Step;
 
 /// Identity of a proposal: who proposed it, and that member's own counter.
 /// It lets the origin recognise the answer, and keeps a proposal from being applied twice: each start of a member
@@ -56,6 +57,8 @@ pub enum Command {
     RaiseFeatureLevel(FeatureLevel),
     Lease(LeaseCommand),
     Auth(Box<AuthCommand>),
+    #[doc(hidden)]
+    Standby(Box<Step>),
     /// A client's command, which is applied only if the user still has permission. It cannot be nested.
     AsUser {
         identity: Identity,
@@ -78,6 +81,7 @@ impl Command {
             Command::RaiseFeatureLevel(_) => "RaiseFeatureLevel",
             Command::Lease(command) => command.name(),
             Command::Auth(command) => auth::command_name(command),
+            Command::Standby(step) => step.name(),
             Command::AsUser { command, .. } => command.name(),
         }
     }
@@ -95,6 +99,7 @@ impl Command {
         match self {
             Command::Put(_) | Command::Lease(LeaseCommand::Grant { .. }) => true,
             Command::Txn(op) => txn_puts(op, |_| true),
+            Command::Standby(step) => step.may_put(),
             Command::AsUser { command, .. } => command.may_put(),
             _ => false,
         }
@@ -125,7 +130,7 @@ impl Command {
             | Command::SetClusterVersion(_)
             | Command::BumpRevision { .. } => FeatureLevel::BASE,
             Command::RaiseFeatureLevel(level) => (*level).max(FeatureLevel(1)),
-            Command::Lease(_) | Command::Auth(_) => FeatureLevel(1),
+            Command::Lease(_) | Command::Auth(_) | Command::Standby(_) => FeatureLevel(1),
             Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),
         }
     }

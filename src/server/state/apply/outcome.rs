@@ -5,6 +5,7 @@ use kvorum_core::types::{LeaseId, Revision};
 
 use crate::auth::AuthError;
 use crate::mvcc::{self, DeleteResult, PutResult, TxnResult};
+use crate::standby::{self, Import};
 
 /// The answer of the replicated state; the same on every member, but that what a write read may be left out where
 /// nobody waits for it.
@@ -31,6 +32,13 @@ pub enum Outcome {
     LeaseRevoked {
         id: LeaseId,
         revision: Revision,
+    },
+    /// The import after a step.
+    #[doc(hidden)]
+    Standby {
+        import: Box<Import>,
+        /// The step has started a session or changed the phase.
+        is_transition: bool,
     },
 }
 
@@ -64,6 +72,9 @@ pub enum Rejection {
     Membership(#[from] kvorum_core::membership::Refusal),
     #[error(transparent)]
     Auth(#[from] AuthError),
+    #[doc(hidden)]
+    #[error(transparent)]
+    Standby(#[from] standby::Refusal),
 }
 
 impl From<mvcc::Error> for Rejection {

@@ -1,6 +1,7 @@
 //! What readers see of the replicated state.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use kvorum_core::feature::FeatureLevel;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::auth::{AuthStore, Sessions};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Leases, Store};
+use crate::standby::{ClientAccess, Import, Phase};
 
 /// The replicated state beside the key space.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,9 +23,18 @@ pub(super) struct Cluster {
     pub(super) members: Arc<Members>,
     pub(super) alarms: Alarms,
     pub(super) version: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) import: Option<Import>,
     /// A checkpoint stores this in its version number.
     #[serde(skip)]
     pub(super) feature_level: FeatureLevel,
+}
+
+impl Cluster {
+    /// Returns the phase of an import that is not promoted yet.
+    pub(super) fn standby_phase(&self) -> Option<Phase> {
+        self.import.as_ref().map(|import| import.phase).filter(|phase| *phase != Phase::Promoted)
+    }
 }
 
 fn write_members<S: Serializer>(members: &Arc<Members>, to: S) -> Result<S::Ok, S::Error> {
@@ -47,6 +58,8 @@ struct Shared {
     sessions: Sessions,
     cluster: ArcSwap<Cluster>,
     applied: Mutex<(LogIndex, Term)>,
+    /// Local to this member, so applying must not depend on it.
+    expects_import: AtomicBool,
 }
 
 impl State {
@@ -58,6 +71,7 @@ impl State {
             sessions: Sessions::default(),
             cluster: ArcSwap::default(),
             applied: Mutex::default(),
+            expects_import: AtomicBool::new(false),
         };
         State { shared: Arc::new(shared) }
     }
@@ -72,7 +86,7 @@ impl State {
         self.shared.leases.read()
     }
 
-    pub(super) fn leases_mut(&self) -> RwLockWriteGuard<'_, LeaseTable> {
+    pub(crate) fn leases_mut(&self) -> RwLockWriteGuard<'_, LeaseTable> {
         self.shared.leases.write()
     }
 
@@ -81,7 +95,7 @@ impl State {
         self.shared.auth.load_full()
     }
 
-    pub(super) fn set_auth(&self, store: Arc<AuthStore>) {
+    pub(crate) fn set_auth(&self, store: Arc<AuthStore>) {
         self.shared.auth.store(store);
     }
 
@@ -139,6 +153,57 @@ impl State {
 
     pub(super) fn set_applied(&self, index: LogIndex, term: Term) {
         *self.shared.applied.lock() = (index, term);
+    }
+}
+
+#[doc(hidden)]
+impl State {
+    pub fn import(&self) -> Option<Import> {
+        self.shared.cluster.load().import.clone()
+    }
+
+    /// Makes this member refuse clients while the cluster is empty.
+    pub fn expect_import(&self) {
+        self.shared.expects_import.store(true, Ordering::Relaxed);
+    }
+
+    pub fn client_access(&self) -> ClientAccess {
+        // Emptiness is read first: an import is published before it stores any data.
+        let is_empty = self.shared.expects_import.load(Ordering::Acquire).then(|| self.is_empty());
+        let access = match &self.shared.cluster.load().import {
+            None if is_empty == Some(true) => return ClientAccess::Waiting,
+            None | Some(Import { phase: Phase::Promoted, .. }) => ClientAccess::Full,
+            Some(Import { phase: Phase::Loading, .. }) => ClientAccess::Loading,
+            Some(import) => ClientAccess::Following { allow_reads: import.allow_reads },
+        };
+        if is_empty.is_some() {
+            self.shared.expects_import.store(false, Ordering::Release);
+        }
+        access
+    }
+
+    /// Returns the import session, or 0 without one, if this member's history can be compared with that of a
+    /// member at `index`. A partly loaded snapshot cannot, and neither can the histories of two sessions.
+    pub fn comparable_session(&self, index: LogIndex) -> Option<u64> {
+        let (applied, _) = self.applied();
+        let Some(Import { phase, session, .. }) = self.import() else { return Some(0) };
+        let is_current = phase == Phase::Promoted || phase == Phase::Following && applied >= index;
+        (is_current && session <= index.0).then_some(session)
+    }
+
+    /// Returns whether the cluster has no keys, history or leases.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.store().is_empty() && self.leases().is_empty()
+    }
+
+    /// Refuses new reads and invalidates running ones, before another session's history replaces the store.
+    pub(crate) fn enter_session(&self, import: &Import) {
+        if import.session != self.store().import_session() {
+            let mut cluster = Cluster::clone(&self.cluster());
+            cluster.import.insert(import.clone()).phase = Phase::Loading;
+            self.set_cluster(cluster);
+            self.store().set_import_session(import.session);
+        }
     }
 }
 

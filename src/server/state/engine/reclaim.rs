@@ -99,7 +99,7 @@ impl Engine {
     pub fn reclaim_marker(&self) -> Option<impl PartialEq + use<>> {
         let store = self.state.store();
         let saved = self.latest().map(|latest| latest.file.position);
-        (!store.is_compacting())
-            .then(|| (store.compacted_revision(), saved, self.uses_segments(), self.segments.bytes()))
+        let history = (store.import_session(), store.compacted_revision());
+        (!store.is_compacting()).then(|| (history, saved, self.uses_segments(), self.segments.bytes()))
     }
 }

@@ -20,6 +20,8 @@ mod rewrite;
 mod frozen;
 mod manifest;
 mod rebuilt;
+mod import;
+mod load;
 mod key_index;
 mod ordered;
 mod log;
@@ -36,6 +38,7 @@ pub(crate) use frozen::Frozen;
 #[doc(hidden)]
 pub use frozen::StoredRecord;
 pub use hash::HashKv;
+pub(crate) use import::IMPORTED_REVISION_MAX;
 pub(crate) use manifest::Manifest;
 #[doc(hidden)]
 pub use range::PlannedRange;

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::types::{LeaseId, Revision};
@@ -18,6 +19,7 @@ use super::compaction::Trim;
 use super::entry::Entry;
 use super::hash::HashKv;
 use super::key_index::{KeyIndex, Place};
+use super::load::LoadCursor;
 use super::log::Log;
 use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
 use super::range::{self, Count, PlannedRange};
@@ -73,6 +75,7 @@ struct Shared {
     pins: Mutex<Pins>,
     /// Told when a pin goes, a compaction comes, or the store closes.
     changed: Condvar,
+    import_session: AtomicU64,
 }
 
 /// The key space itself.
@@ -91,6 +94,7 @@ pub(super) struct Space {
     pub(super) hashes: Vec<HashKv>,
     /// Counts how often a restored space took the place of another.
     pub(super) epoch: u64,
+    pub(super) loaded: LoadCursor,
 }
 
 impl Space {
@@ -104,6 +108,7 @@ impl Space {
             trims: VecDeque::new(),
             hashes: Vec::new(),
             epoch: 0,
+            loaded: LoadCursor::default(),
         }
     }
 
@@ -151,7 +156,25 @@ impl Store {
     pub(crate) fn new() -> Self {
         let space = RwLock::new(Space::new());
         let (trimming, pins, changed) = (Mutex::default(), Mutex::default(), Condvar::new());
-        Store { shared: Arc::new(Shared { space, segments: OnceLock::new(), trimming, pins, changed }) }
+        let (segments, import_session) = (OnceLock::new(), AtomicU64::new(0));
+        Store { shared: Arc::new(Shared { space, segments, trimming, pins, changed, import_session }) }
+    }
+
+    /// Returns the import that the history comes from, or 0. It changes before another history replaces this one,
+    /// so a read is valid if the session is the same before and after it. Takes no lock.
+    #[doc(hidden)]
+    pub fn import_session(&self) -> u64 {
+        self.shared.import_session.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_import_session(&self, session: u64) {
+        self.shared.import_session.store(session, Ordering::Release);
+    }
+
+    /// Returns whether the store has neither keys nor history.
+    pub(crate) fn is_empty(&self) -> bool {
+        let space = self.read();
+        space.key_count == 0 && space.revision == space.compacted.max(Revision(1))
     }
 
     /// Revision of the last write; 1 in a new store.

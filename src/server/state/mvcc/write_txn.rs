@@ -176,6 +176,19 @@ impl<'a> WriteTxn<'a> {
         }
     }
 
+    /// Writes a validated event of another store, and lets readers in between batches.
+    pub(super) fn replay(&mut self, Event { kind, kv }: Event) {
+        match kind {
+            EventKind::Put => self.key_count += u64::from(kv.version == 1),
+            EventKind::Delete => self.key_count -= 1,
+        }
+        let position = self.space.index.find(&kv.key, &self.space.log);
+        self.write(position, kind, kv);
+        if self.events.len().is_multiple_of(SOON_DONE_KEYS) {
+            RwLockWriteGuard::bump(&mut self.space);
+        }
+    }
+
     /// Deletes the key whose last change lies at `place`.
     fn delete_at(&mut self, place: Place) {
         let key = self.space.log.entry(place.location()).head().key;

@@ -37,6 +37,8 @@ pub(super) struct State {
     pub(super) groups: Groups,
     /// Streams that asked for their progress at a revision the store has and `delivered` has not.
     pub(super) awaiting_progress: Vec<(Revision, Arc<Shared>)>,
+    /// The import that `delivered` refers to.
+    import_session: u64,
     next_token: u64,
     /// Every open stream, by a number of its own.
     streams: HashMap<u64, Arc<Shared>>,
@@ -64,6 +66,7 @@ impl Hub {
             delivered: store.revision(),
             groups: Groups::default(),
             awaiting_progress: Vec::new(),
+            import_session: store.import_session(),
             next_token: 0,
             streams: HashMap::new(),
             next_stream: 0,
@@ -91,9 +94,14 @@ impl Hub {
 
     /// Tells of a revision that the store has just reached, with all of its events. Revisions that were
     /// left out (the store took over a leader's checkpoint: no events) are read from history by whoever
-    /// needs them. Called on the thread that applies: never blocks on a stream, never reads the store.
+    /// needs them. Called on the thread that applies: never blocks on a stream, never locks the store.
     pub fn notify(&self, revision: Revision, events: &[Event]) {
         let mut state = self.inner.state.lock();
+        let session = self.inner.store.import_session();
+        if session != state.import_session {
+            (state.import_session, state.delivered) = (session, revision);
+            state.streams.values().for_each(|stream| stream.close(CloseReason::ImportRestarted));
+        }
         if revision <= state.delivered {
             return;
         }

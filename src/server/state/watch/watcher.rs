@@ -83,6 +83,8 @@ pub enum CloseReason {
     Unreadable,
     /// A value cannot be read from this member's disk.
     Storage,
+    /// A standby has discarded its history to import another.
+    ImportRestarted,
 }
 
 /// One thing a stream tells its client. `revision` is the store's when the message was made.

@@ -1,0 +1,154 @@
+//! A standby is a cluster that imports another store's history through its Raft log.
+//!
+//! ```text
+//! empty --Begin--> Loading --Follow--> Following --Promote--> Promoted
+//!                  (Load)              (Replay, Compact)
+//! ```
+//!
+//! Begin also leads back from Loading and Following, under a new session. Every [`Step`] is a log entry and the
+//! [`Import`] is in every checkpoint, so an import survives whatever other replicated state does. A step is validated
+//! before it changes anything. The lease table stays empty until promotion, so no key expires.
+
+mod promotion;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod upload;
+
+use std::ops::Range;
+
+use kvorum_core::reason::ReasonCode;
+use kvorum_core::types::Revision;
+pub use kvorum_proto::kvorumpb::step::Request;
+use serde::{Deserialize, Serialize};
+pub(crate) use steps::apply;
+use upload::Upload;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    #[default]
+    Loading,
+    Following,
+    Promoted,
+}
+
+/// The replicated state of an import. It stays after promotion.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Import {
+    pub phase: Phase,
+    /// The log index of its Begin.
+    pub session: u64,
+    pub source: String,
+    /// The last imported revision.
+    pub revision: Revision,
+    pub loaded_records: u64,
+    pub allow_reads: bool,
+    /// The leases that promotion had to create.
+    pub missing_leases: u64,
+    pub(crate) upload: Option<Upload>,
+    /// The ID of the last upload that was applied.
+    applied_upload: u64,
+}
+
+impl Import {
+    /// Returns the import if it has this session.
+    pub fn for_session(import: Option<Import>, session: u64) -> Result<Import, Refusal> {
+        let current = import.as_ref().map(|import| import.session);
+        import.filter(|import| import.session == session).ok_or_else(|| {
+            let cause =
+                current.map_or("no import has begun".to_owned(), |id| format!("the current session is {id}"));
+            Refusal::new(ReasonCode::StandbyFenced, format!("import session {session} is not valid: {cause}"))
+        })
+    }
+
+    pub fn require_phase(&self, phase: Phase) -> Result<(), Refusal> {
+        let wrong_phase = |message: &str| Err(Refusal::new(ReasonCode::StandbyWrongPhase, message));
+        match self.phase {
+            current if current == phase => Ok(()),
+            Phase::Loading => wrong_phase("the snapshot is still loading; call Follow first"),
+            Phase::Following => wrong_phase("the snapshot is already loaded; call Begin to load another"),
+            Phase::Promoted => Err(Refusal::promoted()),
+        }
+    }
+}
+
+/// What a member lets clients do with keys and leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientAccess {
+    /// The cluster is empty and the member expects an import.
+    Waiting,
+    Loading,
+    Following {
+        allow_reads: bool,
+    },
+    Full,
+}
+
+/// One change to an import.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Step(pub Request);
+
+// The messages have no floating-point fields.
+impl Eq for Step {}
+
+impl Step {
+    pub fn name(&self) -> &'static str {
+        match self.0 {
+            Request::Begin(_) => "StandbyBegin",
+            Request::Load(_) => "StandbyLoad",
+            Request::Follow(_) => "StandbyFollow",
+            Request::Replay(_) => "StandbyReplay",
+            Request::Compact(_) => "StandbyCompact",
+            Request::Promote(_) => "StandbyPromote",
+            Request::Stage(_) => "StandbyStage",
+        }
+    }
+
+    /// Returns whether the step may store records.
+    pub fn may_put(&self) -> bool {
+        matches!(self.0, Request::Load(_) | Request::Replay(_) | Request::Stage(_))
+    }
+
+    /// Returns the session and the record offsets of a Load.
+    pub fn load_range(&self) -> Option<(u64, Range<u64>)> {
+        let Request::Load(load) = &self.0 else { return None };
+        Some((load.session, load.offset..load.offset.saturating_add(load.records.len() as u64)))
+    }
+}
+
+/// Why a request changed nothing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Refusal {
+    pub reason: ReasonCode,
+    message: Box<str>,
+}
+
+impl Refusal {
+    pub fn new(reason: ReasonCode, message: impl Into<Box<str>>) -> Self {
+        Self { reason, message: message.into() }
+    }
+
+    pub fn not_promoted() -> Self {
+        Self::new(ReasonCode::Standby, "cluster is a standby; this request is refused until it is promoted")
+    }
+
+    fn promoted() -> Self {
+        Self::new(
+            ReasonCode::StandbyPromoted,
+            "cluster is already promoted; create a new cluster to import again",
+        )
+    }
+
+    fn invalid(problem: String) -> Self {
+        Self::new(ReasonCode::StandbyInvalid, format!("invalid import: {problem}"))
+    }
+
+    fn out_of_order(field: &str, found: impl std::fmt::Display, expected: impl std::fmt::Display) -> Self {
+        Self::new(
+            ReasonCode::StandbyOutOfOrder,
+            format!("{field} is {found}, but the import expects {expected}"),
+        )
+    }
+}
