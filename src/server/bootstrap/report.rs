@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 pub(super) use kvorum_client::ServerState;
-use kvorum_client::{Compared, Link, MemberState, Waiting};
+use kvorum_client::{Compared, Link, MemberState, StandbyState, Waiting};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Position;
@@ -22,6 +22,7 @@ pub struct Standing {
     /// As [`MemberState::unsafe_no_fsync`].
     pub unsafe_no_fsync: bool,
     pub compared: Option<Compared>,
+    pub standby: Option<StandbyState>,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,
 }
@@ -52,6 +53,7 @@ pub(super) fn running(
         unsafe_no_fsync: standing.unsafe_no_fsync,
         feature_level: Some(standing.feature_level),
         compared: standing.compared.clone(),
+        standby: standing.standby.clone(),
         ..MemberState::starting("")
     };
     if standing.is_removed {

@@ -6,8 +6,8 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
-use axum::{Json, Router};
-use kvorum_client::MemberState;
+use axum::{Extension, Json, Router};
+use kvorum_client::{CredentialCheck, MemberState, ServiceRole};
 use kvorum_core::membership::Member;
 use kvorum_telemetry::http_guard::plain;
 use serde_json::json;
@@ -52,8 +52,23 @@ async fn own_state(State(local): State<Arc<LocalMember>>) -> Json<MemberState> {
     Json(local.own_report())
 }
 
-/// Leave to found a cluster on a disk, from whoever knows that it is to be a new one.
-async fn grant(State(local): State<Arc<LocalMember>>, Path(disk): Path<String>) -> Response {
+/// The server attaches this to every request if it has service credentials.
+type Credential = Option<Extension<CredentialCheck>>;
+
+fn is_operator(credential: Credential) -> Option<bool> {
+    credential.map(|Extension(check)| check == CredentialCheck::Accepted(ServiceRole::Operator))
+}
+
+/// Allows the data directory with this ID to bootstrap a cluster.
+async fn grant(
+    State(local): State<Arc<LocalMember>>,
+    Path(disk): Path<String>,
+    credential: Credential,
+) -> Response {
+    if is_operator(credential) == Some(false) {
+        let message = "a bootstrap grant requires the operator credential in the kvorum-credential header\n";
+        return plain(StatusCode::FORBIDDEN, message);
+    }
     match local.grant(&disk) {
         Ok(()) => plain(StatusCode::OK, "granted\n"),
         Err(why) => plain(StatusCode::CONFLICT, format!("{why}\n")),
@@ -61,9 +76,9 @@ async fn grant(State(local): State<Arc<LocalMember>>, Path(disk): Path<String>) 
 }
 
 /// The reason alone tells all here: people and tools that show one line show this one.
-async fn state(State(local): State<Arc<LocalMember>>) -> Json<MemberState> {
+async fn state(State(local): State<Arc<LocalMember>>, credential: Credential) -> Json<MemberState> {
     let report = local.full_report().await;
-    Json(MemberState { reason: report.summary(), ..report })
+    Json(MemberState { reason: report.summary(), operator_authorized: is_operator(credential), ..report })
 }
 
 /// The member list in etcd's JSON. Before there is one, tools that poll are told to come again.

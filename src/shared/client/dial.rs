@@ -82,6 +82,9 @@ async fn in_time<T>(
 }
 
 async fn lookup(names: &Names, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Some(address) = names.override_for(host, port) {
+        return Ok(vec![address]);
+    }
     let not_found =
         |problem: String| io::Error::new(io::ErrorKind::NotFound, format!("lookup {host}: {problem}"));
     let addresses = names.addresses(host).await.map_err(|error| not_found(error.to_string()))?;

@@ -83,19 +83,24 @@ impl Client {
         path: &str,
     ) -> Result<HttpAnswer, Error> {
         let after = self.timeouts.call.min(Duration::from_secs(3600));
-        tokio::time::timeout(after, exchange(endpoint, method, path)).await.unwrap_or(Err(Error::Deadline {
-            after,
-            last: None,
-            is_sent: true,
-        }))
+        tokio::time::timeout(after, exchange(self, endpoint, method, path))
+            .await
+            .unwrap_or(Err(Error::Deadline { after, last: None, is_sent: true }))
     }
 }
 
-async fn exchange(endpoint: &Endpoint, method: Method, path: &str) -> Result<HttpAnswer, Error> {
+async fn exchange(
+    client: &Client,
+    endpoint: &Endpoint,
+    method: Method,
+    path: &str,
+) -> Result<HttpAnswer, Error> {
     let fail =
         |reason: String| Error::Http { endpoint: endpoint.text().to_owned(), path: path.to_owned(), reason };
     let request = http::Request::builder().method(method).uri(path).body(Bytes::new());
-    match endpoint.http_route().send(request.map_err(|error| fail(error.to_string()))?).boxed().await {
+    let mut request = request.map_err(|error| fail(error.to_string()))?;
+    client.add_credential(request.headers_mut());
+    match endpoint.http_route().send(request).boxed().await {
         Ok(response) => Ok(HttpAnswer { code: response.status().as_u16(), body: response.into_body() }),
         Err(error) if error.is_connect => {
             endpoint.note_failed();

@@ -4,6 +4,7 @@
 //! received a request, the client retries it only if it is idempotent.
 
 mod calls;
+mod credential;
 mod dial;
 mod endpoint;
 mod error;
@@ -25,6 +26,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 pub use calls::{Consistency, Membership, Role};
+pub use credential::Credential;
+#[doc(hidden)]
+pub use credential::{CredentialCheck, CredentialHashes, ServiceRole};
 pub use dial::{Stream, dial};
 pub use endpoint::Endpoint;
 pub use error::{Code, Error};
@@ -33,7 +37,9 @@ pub use http::{Health, HttpAnswer};
 pub use http_client::HttpClient;
 pub use keep_alive::KeepAlive;
 pub use names::{Names, SrvTarget};
-pub use state::{Agreement, Compared, Link, Measured, MemberState, ServerState, Waiting};
+pub use state::{
+    Agreement, Compared, Link, Measured, MemberState, ServerState, StandbyPhase, StandbyState, Waiting,
+};
 pub use stream::ResponseStream;
 pub use tls::{Identity, Protocol, Tls};
 pub use unary::UnaryRequest;
@@ -70,6 +76,7 @@ pub struct Client {
     endpoints: Arc<[Endpoint]>,
     dialer: Dialer,
     sign_in: Option<Arc<SignIn>>,
+    credential: Option<Credential>,
     turn: Arc<AtomicUsize>,
     timeouts: Timeouts,
     patient: bool,
@@ -135,6 +142,7 @@ impl Client {
             endpoints: endpoints.into(),
             dialer,
             sign_in: None,
+            credential: None,
             turn: Arc::default(),
             timeouts,
             patient: false,

@@ -37,6 +37,7 @@ pub struct Names {
     servers: Arc<[SocketAddr]>,
     hosts: Arc<FileCache<Hosts>>,
     dns: Arc<FileCache<Dns>>,
+    overrides: Arc<[(String, SocketAddr)]>,
 }
 
 /// What an SRV record points at.
@@ -51,6 +52,16 @@ impl Names {
     /// Asks these name servers, none for the system's.
     pub fn asking(servers: impl IntoIterator<Item = SocketAddr>) -> Names {
         Names { servers: servers.into_iter().collect(), ..Names::default() }
+    }
+
+    /// Makes clients connect to a fixed address for each `HOST:PORT`. TLS still verifies `HOST`.
+    #[doc(hidden)]
+    pub fn with_overrides(self, overrides: Vec<(String, SocketAddr)>) -> Names {
+        Names { overrides: overrides.into(), ..self }
+    }
+
+    pub(super) fn override_for(&self, host: &str, port: u16) -> Option<SocketAddr> {
+        self.overrides.iter().find_map(|(from, to)| (*from == format!("{host}:{port}")).then_some(*to))
     }
 
     /// The addresses of a host now; an IP address stands for itself.

@@ -38,12 +38,44 @@ pub struct MemberState {
     /// It refuses changes of the membership by anybody but its manager; told once it runs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub managed_membership: bool,
+    /// Whether the request carried a valid operator credential. Absent if the member has no service credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator_authorized: Option<bool>,
     /// It runs without syncing what it writes (`--unsafe-no-fsync`); told once it runs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unsafe_no_fsync: bool,
     /// Whether the members hold the same data, as the leader last found it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared: Option<Compared>,
+    /// The restore or migration that fills this cluster, as far as this member has applied the log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyState>,
+}
+
+/// The progress of a restore or migration. It stays after promotion.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StandbyState {
+    pub phase: StandbyPhase,
+    /// The last imported revision.
+    pub revision: i64,
+    /// The importer's name for the data.
+    pub source: String,
+}
+
+/// The phase of a restore or migration. Clients can write only after promotion.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StandbyPhase {
+    /// The member runs with `--kvorum-standby`, and the cluster is empty.
+    Waiting,
+    Loading,
+    Following,
+    Promoted,
+    /// A phase from a later release.
+    #[default]
+    #[serde(other)]
+    Unknown,
 }
 
 /// The states of a server. In starting, hold, safe, refused and removed it takes no part in voting.

@@ -81,3 +81,15 @@ unary_requests!("Election", v3electionpb, {
     Leader(LeaderRequest) -> LeaderResponse, Safe;
     Resign(ResignRequest) -> ResignResponse, Never;
 });
+
+unary_requests!("Standby", kvorumpb, {
+    Begin(BeginRequest) -> StandbyStatus, Never;
+    Load(LoadRequest) -> StandbyStatus, Safe;
+    Follow(FollowRequest) -> StandbyStatus, Safe;
+    Replay(ReplayRequest) -> StandbyStatus, Safe;
+    Compact(CompactRequest) -> StandbyStatus, Safe;
+    Promote(PromoteRequest) -> StandbyStatus, Safe;
+    Stage(StageRequest) -> StandbyStatus, Safe;
+    Status(StatusRequest) -> StandbyStatus, Safe;
+    Scan(ScanRequest) -> ScanResponse, Safe;
+});

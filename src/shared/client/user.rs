@@ -74,8 +74,9 @@ impl Client {
         self.sign_in(Instant::now().checked_add(self.timeouts.call)).await
     }
 
-    /// Adds the current token to a request.
+    /// Adds the current token and the service credential to a request.
     pub(super) fn add_token(&self, metadata: &mut MetadataMap) {
+        self.add_credential(metadata.as_mut());
         if let Some(sign_in) = &self.sign_in
             && let Entry::Token(token) = &*sign_in.entry.lock()
         {

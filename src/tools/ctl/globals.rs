@@ -1,5 +1,6 @@
 //! Builds clients from the global flags.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use kvorum_client::{Client, Names, Timeouts};
@@ -43,6 +44,17 @@ pub(super) fn log_line(level: &str, message: &str, fields: &[(&str, &str)]) -> S
     format!("{{{}}}\n", fields.join(","))
 }
 
+fn read_overrides(flags: &Flags) -> Result<Vec<(String, SocketAddr)>, Failure> {
+    let parse = |text: &str| {
+        let (from, to) = text.split_once('=')?;
+        from.rsplit_once(':')?.1.parse::<u16>().ok()?;
+        Some((from.to_owned(), to.parse().ok()?))
+    };
+    let invalid = |text: &str| Failure::bad_args(format!("--connect-to={text}: expected HOST:PORT=IP:PORT"));
+    let entries = flags.list("connect-to").iter().filter(|text| !text.is_empty());
+    entries.map(|text| parse(text).ok_or_else(|| invalid(text))).collect()
+}
+
 impl Globals {
     /// Reads the flags after the environment was applied.
     pub(super) fn read(flags: &Flags) -> Result<Globals, Failure> {
@@ -67,7 +79,7 @@ impl Globals {
             timeouts: Timeouts { dial: flags.duration("dial-timeout"), call },
             keepalive_time: flags.duration("keepalive-time"),
             keepalive_timeout: flags.duration("keepalive-timeout"),
-            names: discovery::names(flags.text("name-servers"))?,
+            names: discovery::names(flags.text("name-servers"))?.with_overrides(read_overrides(flags)?),
             request_bytes_max,
             response_bytes_max,
         })
@@ -89,6 +101,7 @@ impl Globals {
         match credentials {
             Credentials::None => Ok(client),
             Credentials::User(user) => Ok(client.as_user(user)),
+            Credentials::Service(credential) => Ok(client.with_credential(credential)),
             Credentials::Token(token) => client
                 .with_token(&token)
                 .map_err(|error| Failure::bad_args(format!("--auth-jwt-token: {error}"))),

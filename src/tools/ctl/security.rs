@@ -1,6 +1,6 @@
 //! Reads the TLS and authentication flags.
 
-use kvorum_client::{Identity, Tls, User};
+use kvorum_client::{Credential, Identity, Tls, User};
 
 use crate::cli::Flags;
 use crate::fail::Failure;
@@ -19,12 +19,13 @@ pub(super) enum Credentials {
     None,
     User(User),
     Token(String),
+    Service(Credential),
 }
 
 impl Security {
     /// Reads the global flags.
     pub(super) fn read(flags: &Flags) -> Result<Security, Failure> {
-        for name in ["cert", "key", "cacert"] {
+        for name in ["cert", "key", "cacert", "credential-file"] {
             if flags.changed(name) && flags.text(name).is_empty() {
                 return Err(Failure::bad_args(format!("empty string is passed to --{name} option")));
             }
@@ -37,9 +38,10 @@ impl Security {
             ..Tls::default()
         };
         let tls = read_tls(flags, "", base)?;
-        let credentials = match flags.non_empty("auth-jwt-token") {
-            Some(token) => Credentials::Token(token.to_owned()),
-            None => read_user(flags.text("user"), flags.text("password"), "Password: ")?,
+        let credentials = match (flags.non_empty("credential-file"), flags.non_empty("auth-jwt-token")) {
+            (Some(path), _) => read_service_credential(flags, path)?,
+            (None, Some(token)) => Credentials::Token(token.to_owned()),
+            (None, None) => read_user(flags.text("user"), flags.text("password"), "Password: ")?,
         };
         Ok(Security { tls, server_name: server_name.map(str::to_owned), credentials })
     }
@@ -85,4 +87,14 @@ fn read_user(user: &str, password: &str, prompt: &str) -> Result<Credentials, Fa
         return Ok(Credentials::None);
     }
     Ok(Credentials::User(User { name: name.to_owned(), password }))
+}
+
+fn read_service_credential(flags: &Flags, path: &str) -> Result<Credentials, Failure> {
+    if let Some(other) = ["user", "auth-jwt-token"].iter().find(|name| flags.non_empty(name).is_some()) {
+        return Err(Failure::bad_args(format!("--credential-file and --{other} conflict; set only one")));
+    }
+    let credential = Credential::from_file(path.as_ref());
+    credential
+        .map(Credentials::Service)
+        .map_err(|error| Failure::bad_args(format!("--credential-file={error}")))
 }

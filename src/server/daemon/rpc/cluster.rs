@@ -2,8 +2,8 @@
 //!
 //! Ours beside etcd's: a member list says in the response header `kvorum-membership` at which position of the
 //! log it last changed, and a request may name that position in `kvorum-if-membership`: it is refused when the
-//! membership has moved since. With `--kvorum-managed-membership` changes are refused whose request does not say
-//! in `kvorum-manager` who it is that manages the membership.
+//! membership has moved since. With `--kvorum-managed-membership`, a change requires the operator credential, or
+//! the `kvorum-manager` header if the member has no service credentials.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -46,7 +46,7 @@ impl Cluster {
             is_learner: call.message.is_learner,
             ..Member::default()
         };
-        let members = self.change(&call.headers, Change::Add(member.clone())).await?;
+        let members = self.change(&call, Change::Add(member.clone())).await?;
         Ok(pb::MemberAddResponse {
             header: self.headers.without_revision(),
             member: Some(answer::member(member)),
@@ -58,7 +58,7 @@ impl Cluster {
         self: Arc<Self>,
         call: Call<pb::MemberRemoveRequest>,
     ) -> Result<pb::MemberRemoveResponse, Status> {
-        let members = self.change(&call.headers, Change::Remove(MemberId(call.message.id))).await?;
+        let members = self.change(&call, Change::Remove(MemberId(call.message.id))).await?;
         Ok(pb::MemberRemoveResponse { header: self.headers.without_revision(), members })
     }
 
@@ -66,7 +66,7 @@ impl Cluster {
         self: Arc<Self>,
         call: Call<pb::MemberPromoteRequest>,
     ) -> Result<pb::MemberPromoteResponse, Status> {
-        let members = self.change(&call.headers, Change::Promote(MemberId(call.message.id))).await?;
+        let members = self.change(&call, Change::Promote(MemberId(call.message.id))).await?;
         Ok(pb::MemberPromoteResponse { header: self.headers.without_revision(), members })
     }
 
@@ -76,7 +76,7 @@ impl Cluster {
         self: Arc<Self>,
         call: Call<pb::MemberUpdateRequest>,
     ) -> Result<pb::MemberUpdateResponse, Status> {
-        self.by_manager(&call.headers)?;
+        self.by_manager(&call)?;
         if let Some(seen) = condition(&call.headers)? {
             self.handle.read_index().await.map_err(status::of_raft)?;
             let now = self.headers.state.members().changed_at();
@@ -109,18 +109,19 @@ impl Cluster {
         Ok(response)
     }
 
-    async fn change(&self, headers: &HeaderMap, change: Change) -> Result<Vec<pb::Member>, Status> {
-        let by_manager = self.by_manager(headers)?;
-        let expected = condition(headers)?.map(|index| index.0);
+    async fn change<Q: Sync>(&self, call: &Call<Q>, change: Change) -> Result<Vec<pb::Member>, Status> {
+        let by_manager = self.by_manager(call)?;
+        let expected = condition(&call.headers)?.map(|index| index.0);
         let condition =
             Condition { expected, strict: self.strict, max_learners: self.learners_max, by_manager };
         let members = self.handle.change(change, condition).await.map_err(status::of_raft)?;
         Ok(answer::members(members))
     }
 
-    /// Whether the caller manages the membership; refused where only such a one may change it.
-    fn by_manager(&self, headers: &HeaderMap) -> Result<bool, Status> {
-        let by_manager = headers.get(MANAGER).is_some_and(|name| !name.is_empty());
+    /// Returns whether the caller is the operator. Fails for any other caller if the membership is managed.
+    fn by_manager<Q>(&self, call: &Call<Q>) -> Result<bool, Status> {
+        let has_header = call.headers.get(MANAGER).is_some_and(|name| !name.is_empty());
+        let by_manager = call.caller.is_operator().unwrap_or(has_header);
         match self.managed && !by_manager {
             true => Err(status::of_refusal(Refusal::Managed)),
             false => Ok(by_manager),

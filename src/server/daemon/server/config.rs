@@ -62,6 +62,8 @@ pub struct Config {
     pub max_feature_level: FeatureLevel,
     /// Only whoever manages the membership may change it.
     pub managed_membership: bool,
+    /// `--kvorum-standby`
+    pub standby: bool,
     /// Applied entries between two checkpoints.
     pub snapshot_count: u64,
     /// Log entries kept behind a checkpoint.
@@ -366,6 +368,7 @@ fn build(settings: &Settings) -> Result<Config, String> {
         corruption: corruption_checks(settings),
         hold_when_removed: settings.bool("kvorum-hold-when-removed"),
         managed_membership: settings.bool("kvorum-managed-membership"),
+        standby: settings.bool("kvorum-standby"),
         hold_when_refused: settings.bool("kvorum-hold-when-refused"),
         notes: settings.notes().to_vec(),
         advice,
@@ -390,7 +393,8 @@ fn general_advice(settings: &Settings) -> Vec<Advice> {
 fn auth_options(settings: &Settings, tls: &TlsConfig) -> Result<AuthOptions, String> {
     let token_ttl = Duration::from_secs(settings.uint("auth-token-ttl"));
     let bcrypt_cost = u32::try_from(settings.uint("bcrypt-cost")).unwrap_or(u32::MAX);
-    AuthOptions::parse(&settings.text("auth-token"), token_ttl, bcrypt_cost, tls.client.client_cert_auth)
+    AuthOptions::parse(&settings.text("auth-token"), token_ttl, bcrypt_cost, tls.client.client_cert_auth)?
+        .with_service_credentials(&settings.text("kvorum-service-credentials-file"))
 }
 
 fn is_gate_enabled(settings: &Settings, name: &str) -> bool {

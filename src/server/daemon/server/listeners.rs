@@ -58,9 +58,9 @@ struct Before {
 }
 
 impl Before {
-    fn of(founding: &Founding, latest: &Latest, metrics: &Metrics) -> Self {
+    fn of(founding: &Founding, state_routes: Router, latest: &Latest, metrics: &Metrics) -> Self {
         Self {
-            client: founding.client_routes().merge(health::routes(latest.clone(), metrics.clone())),
+            client: state_routes.merge(health::routes(latest.clone(), metrics.clone())),
             peer: founding.peer_routes().merge(health::version_route(latest.clone(), metrics.clone())),
             facts: founding.facts(),
         }
@@ -77,7 +77,9 @@ impl Ports {
         metrics: &Metrics,
     ) -> io::Result<Self> {
         let facts = Latest::new(founding.facts());
-        let before = Before::of(founding, &facts, metrics);
+        let state_routes =
+            config.auth.attach_credential_check(founding.client_routes()).merge(tls.digest_route());
+        let before = Before::of(founding, state_routes.clone(), &facts, metrics);
         let mut ports = Self {
             clients: Pool::new(budget.clients),
             peers: Pool::new(budget.auxiliary),
@@ -88,7 +90,7 @@ impl Ports {
             facts,
             raft: Arc::default(),
             before,
-            state_routes: founding.client_routes(),
+            state_routes,
             founding_routes: founding.peer_routes(),
             client_addresses: Vec::new(),
         };

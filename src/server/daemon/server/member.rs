@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use kvorum_bootstrap::{self as bootstrap, Identity, Standing};
-use kvorum_client::{Link, Measured, Names};
+use kvorum_client::{Link, Measured, Names, StandbyPhase, StandbyState};
 use kvorum_core::clock::{Clock, SystemClock, WallClock};
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::{Applier, State};
+use kvorum_state::standby::{ClientAccess, Phase};
 use kvorum_state::watch::Hub;
 use kvorum_storage::{Ballast, Checkpoints, DataDir, wal};
 use kvorum_telemetry::metrics::Metrics;
@@ -58,6 +59,9 @@ impl Member {
             Checkpoints::open(&data.snap(), config.max_snapshots.unwrap_or(0)).map_err(Error::Checkpoints)?;
         let applier = Applier::new();
         let state = applier.state();
+        if config.standby {
+            state.expect_import();
+        }
         let store = state.store().clone();
         thread::Builder::new()
             .name("compaction".into())
@@ -139,6 +143,7 @@ impl Member {
             unsafe_no_fsync,
             feature_level: state.feature_level(),
             compared: checker.compared(),
+            standby: standby_state(&state),
         };
         let state = self.state.clone();
         bootstrap::Running {
@@ -270,6 +275,19 @@ fn wal_options(config: &Config, metrics: &Metrics) -> wal::Options {
         ballast: ballasts(config).pop(),
         ..default
     }
+}
+
+fn standby_state(state: &State) -> Option<StandbyState> {
+    if state.client_access() == ClientAccess::Waiting {
+        return Some(StandbyState { phase: StandbyPhase::Waiting, ..StandbyState::default() });
+    }
+    let import = state.import()?;
+    let phase = match import.phase {
+        Phase::Loading => StandbyPhase::Loading,
+        Phase::Following => StandbyPhase::Following,
+        Phase::Promoted => StandbyPhase::Promoted,
+    };
+    Some(StandbyState { phase, revision: import.revision.0, source: import.source })
 }
 
 fn link(peer: &raft::PeerState) -> Link {

@@ -1,8 +1,11 @@
 //! The member's TLS acceptors and its connector for peers.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use axum::routing::get;
+use axum::{Json, Router};
 use kvorum_core::flags::HostUrl;
 use kvorum_telemetry::metrics::Metrics;
 use kvorum_tls::{
@@ -84,6 +87,17 @@ impl MemberTls {
             let tls = self.clone();
             files = tokio::task::spawn_blocking(move || tls.reload()).await.unwrap_or_default();
         }
+    }
+
+    /// Serves the digests of the files in use. The operator checks them before each step of a CA rotation.
+    pub(super) fn digest_route(&self) -> Router {
+        let tls = self.clone();
+        let digests = move || async move {
+            let files = tokio::task::spawn_blocking(move || tls.reload()).await.unwrap_or_default();
+            let digests = files.into_iter().map(|file| (file.path, file.digest.unwrap_or_default()));
+            Json(digests.collect::<BTreeMap<_, _>>())
+        };
+        Router::new().route(kvorum_tls::DIGESTS_PATH, get(digests))
     }
 
     fn reload(&self) -> Vec<FileStatus> {

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use kvorum_client::ServiceRole;
+use kvorum_core::reason::{REASON_HEADER, ReasonCode};
 use kvorum_state::apply::{Command, State};
-use kvorum_state::auth::{AuthError, AuthStore, Identity, Policy, Session};
+use kvorum_state::auth::{AuthError, AuthStore, Identity, Policy, ROOT, Session};
 use tonic::Status;
 
 use super::jwt::Claims;
@@ -17,6 +19,8 @@ pub(super) enum Credentials {
     Certificate(Arc<str>),
     Session(Arc<Session>),
     Jwt(Arc<Claims>),
+    Service(ServiceRole),
+    InvalidService,
 }
 
 /// Each check uses the current auth store and time, so a stream can keep its `Caller`.
@@ -24,22 +28,46 @@ pub(super) enum Credentials {
 pub(in crate::rpc) struct Caller {
     state: State,
     credentials: Credentials,
+    /// Whether the member has service credentials.
+    verifies_operator: bool,
 }
 
 impl Caller {
-    pub(super) fn new(state: State, credentials: Credentials) -> Caller {
-        Caller { state, credentials }
+    pub(super) fn new(state: State, credentials: Credentials, verifies_operator: bool) -> Caller {
+        Caller { state, credentials, verifies_operator }
+    }
+
+    /// Returns whether the caller sent the operator credential, or `None` if the member has no service credentials.
+    pub(in crate::rpc) fn is_operator(&self) -> Option<bool> {
+        self.verifies_operator
+            .then_some(matches!(self.credentials, Credentials::Service(ServiceRole::Operator)))
+    }
+
+    /// Returns whether the caller sent a service credential, valid or not.
+    pub(super) fn is_service(&self) -> bool {
+        matches!(self.credentials, Credentials::Service(_) | Credentials::InvalidService)
     }
 
     /// Checks the request against this member's current state.
     pub(in crate::rpc) fn check<Q: Guarded>(&self, request: &Q) -> Result<(), Status> {
         let store = self.state.auth();
-        if !store.is_enabled() || request.is_public() {
-            return Ok(());
+        match self.credentials {
+            _ if request.is_public() => Ok(()),
+            Credentials::Service(ServiceRole::Operator) => Ok(()),
+            Credentials::Service(ServiceRole::Backup) if request.allows_backup() => Ok(()),
+            Credentials::Service(ServiceRole::Backup) => Err(auth_status(AuthError::PermissionDenied)),
+            Credentials::InvalidService if store.is_enabled() || request.needs_operator() => {
+                Err(invalid_service_credential())
+            }
+            _ if self.verifies_operator && request.needs_operator() => Err(Status::permission_denied(
+                "etcdserver: permission denied: this request requires the operator's service credential",
+            )),
+            _ if !store.is_enabled() => Ok(()),
+            _ => self
+                .identify(&store)
+                .and_then(|(user, revision)| request.check(&Policy::new(&store, &self.state, user, revision)))
+                .map_err(auth_status),
         }
-        self.identify(&store)
-            .and_then(|(user, revision)| request.check(&Policy::new(&store, &self.state, user, revision)))
-            .map_err(auth_status)
     }
 
     /// Attaches the caller's identity to a command. It does so as soon as the auth store is in use, because auth may
@@ -61,18 +89,25 @@ impl Caller {
             Credentials::Jwt(claims) => &claims.username,
             _ => return self.clone(),
         };
-        Caller::new(self.state.clone(), Credentials::Certificate(user.as_str().into()))
+        Caller { credentials: Credentials::Certificate(user.as_str().into()), ..self.clone() }
     }
 
     /// Returns the user name for logs. It is empty without valid credentials.
     pub(in crate::rpc) fn user(&self) -> &str {
-        self.identify(&self.state.auth()).unwrap_or_default().0
+        match self.credentials {
+            Credentials::Service(ServiceRole::Operator) => "(operator)",
+            _ => self.identify(&self.state.auth()).unwrap_or_default().0,
+        }
     }
 
     /// Returns the user name and the latest auth revision at which the credentials are known to be valid.
     fn identify(&self, store: &AuthStore) -> Result<(&str, u64), AuthError> {
         match &self.credentials {
-            Credentials::None => Ok(("", 0)),
+            Credentials::None | Credentials::InvalidService | Credentials::Service(ServiceRole::Backup) => {
+                Ok(("", 0))
+            }
+            // The root user exists and holds the root role whenever auth is enabled.
+            Credentials::Service(ServiceRole::Operator) => Ok((ROOT, u64::MAX)),
             // No change to the auth store can invalidate a certificate.
             Credentials::Certificate(name) => Ok((name, u64::MAX)),
             Credentials::Session(session) if session.touch() => Ok((&session.user, store.revision())),
@@ -84,4 +119,14 @@ impl Caller {
             }
         }
     }
+}
+
+fn invalid_service_credential() -> Status {
+    let mut status = Status::unauthenticated(
+        "etcdserver: invalid service credential: its hash is not in the member's --kvorum-service-credentials-file",
+    );
+    if let Ok(reason) = ReasonCode::CredentialRejected.to_string().parse() {
+        status.metadata_mut().insert(REASON_HEADER, reason);
+    }
+    status
 }

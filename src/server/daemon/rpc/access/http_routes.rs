@@ -8,8 +8,21 @@ use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
 use tonic::Code;
 
-use super::Access;
 use super::rules::HttpRoute;
+use super::{Access, AuthOptions};
+
+impl AuthOptions {
+    /// Adds a [`kvorum_client::CredentialCheck`] to each request if the member has service credentials. Unlike
+    /// [`Access`], this works before the member has joined a cluster.
+    pub(crate) fn attach_credential_check(&self, router: Router) -> Router {
+        let Some(hashes) = self.service_credentials.clone() else { return router };
+        router.route_layer(middleware::map_request(move |mut request: Request| {
+            let check = hashes.check(request.headers());
+            request.extensions_mut().insert(check);
+            std::future::ready(request)
+        }))
+    }
+}
 
 impl Access {
     /// Requires the root role for every route in `router` that is not listed as public.

@@ -1,6 +1,6 @@
 //! Authentication and authorization of client requests.
 //!
-//! [`Access::authenticate`] turns a token or a client certificate into a [`Caller`]. [`Access::authorize`] checks a
+//! [`Access::authenticate`] turns the credentials of a request into a [`Caller`]. [`Access::authorize`] checks a
 //! request against its rule in `rules.rs`. A request type without a rule cannot be dispatched, so access is denied
 //! by default. [`Caller::sign`] attaches the user to a write, which every member checks again at apply.
 
@@ -19,6 +19,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::header::AUTHORIZATION;
 use http::{Extensions, HeaderMap, HeaderName};
+use kvorum_client::CredentialCheck;
 use kvorum_core::clock::Clock;
 use kvorum_raft::Handle;
 use kvorum_state::apply::State;
@@ -83,9 +84,20 @@ impl Access {
         Access { inner }
     }
 
-    /// Identifies the sender of a request. A token takes precedence over a certificate, even if it is invalid.
+    /// Identifies the sender of a request. A service credential takes precedence over a token, and a token over a
+    /// certificate, even if it is invalid.
     pub(super) async fn authenticate(&self, headers: &HeaderMap, extensions: &Extensions) -> Caller {
-        let credentials = match headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION)) {
+        let service = self.inner.options.service_credentials.as_ref().map(|hashes| hashes.check(headers));
+        let credentials = match service {
+            Some(CredentialCheck::Accepted(role)) => Credentials::Service(role),
+            Some(CredentialCheck::Rejected) => Credentials::InvalidService,
+            Some(CredentialCheck::Missing) | None => self.user_credentials(headers, extensions).await,
+        };
+        Caller::new(self.inner.state.clone(), credentials, service.is_some())
+    }
+
+    async fn user_credentials(&self, headers: &HeaderMap, extensions: &Extensions) -> Credentials {
+        match headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION)) {
             Some(value) => {
                 let value = value.to_str().unwrap_or_default();
                 let token = value.strip_prefix("Bearer ").unwrap_or(value);
@@ -102,15 +114,15 @@ impl Access {
                     .map_or(Credentials::None, |peer| Credentials::Certificate(peer.common_name.clone()))
             }
             None => Credentials::None,
-        };
-        Caller::new(self.inner.state.clone(), credentials)
+        }
     }
 
     /// Checks that the caller may make the request. Before it denies one, the member catches up with the leader,
     /// because the permission may have just been granted through another member.
     pub(super) async fn authorize(&self, caller: &Caller, request: &impl Guarded) -> Result<(), Status> {
-        if caller.check(request).is_ok() {
-            return Ok(());
+        let result = caller.check(request);
+        if result.is_ok() || caller.is_service() {
+            return result;
         }
         Box::pin(self.catch_up()).await;
         caller.check(request)

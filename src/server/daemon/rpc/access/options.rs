@@ -1,9 +1,10 @@
-//! Parses `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`.
+//! Parses `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost` and `--kvorum-service-credentials-file`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_client::CredentialHashes;
 use kvorum_core::flags::GoDuration;
 
 use super::jwt::Jwt;
@@ -20,6 +21,7 @@ pub struct AuthOptions {
     pub(super) token_ttl: Duration,
     pub(super) bcrypt_cost: u32,
     pub(in crate::rpc) client_cert_auth: bool,
+    pub(super) service_credentials: Option<CredentialHashes>,
     warnings: Vec<String>,
 }
 
@@ -38,6 +40,7 @@ impl Default for AuthOptions {
             token_ttl: DEFAULT_TOKEN_TTL,
             bcrypt_cost: DEFAULT_BCRYPT_COST,
             client_cert_auth: false,
+            service_credentials: None,
             warnings: Vec::new(),
         }
     }
@@ -67,6 +70,14 @@ impl AuthOptions {
             )),
         }
         Ok(options)
+    }
+
+    /// Loads the service credentials, unless `path` is empty.
+    pub(crate) fn with_service_credentials(mut self, path: &str) -> Result<AuthOptions, String> {
+        let hashes = (!path.is_empty()).then(|| CredentialHashes::load(path.as_ref())).transpose();
+        self.service_credentials =
+            hashes.map_err(|error| format!("--kvorum-service-credentials-file={error}"))?;
+        Ok(self)
     }
 
     /// Returns a message for each setting that was ignored.

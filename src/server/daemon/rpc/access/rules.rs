@@ -14,6 +14,17 @@ pub(in crate::rpc) trait Guarded: Sync {
         false
     }
 
+    /// Returns whether the backup credential may make the request, whether or not auth is enabled.
+    fn allows_backup(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a member with service credentials accepts the request only from the operator, whether or
+    /// not auth is enabled.
+    fn needs_operator(&self) -> bool {
+        false
+    }
+
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         policy.require_root()
     }
@@ -32,7 +43,7 @@ rule!([pb::AuthenticateRequest, health::HealthCheckRequest, health::HealthListRe
 
 // Lock and Election also authorize each key-value request that they make for the caller.
 rule!([
-    pb::LeaseGrantRequest, pb::MemberListRequest, pb::StatusRequest, lock::LockRequest, lock::UnlockRequest,
+    pb::LeaseGrantRequest, lock::LockRequest, lock::UnlockRequest,
     election::CampaignRequest, election::ProclaimRequest, election::LeaderRequest, election::ResignRequest,
 ] {
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
@@ -40,9 +51,25 @@ rule!([
     }
 });
 
+rule!([pb::MemberListRequest, pb::StatusRequest] {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
+    fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
+        policy.require_credentials()
+    }
+});
+
+rule!([pb::HashKvRequest, pb::SnapshotRequest] {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+});
+
 // Root only.
 rule!([
-    pb::CompactionRequest, pb::DefragmentRequest, pb::HashRequest, pb::HashKvRequest, pb::SnapshotRequest,
+    pb::CompactionRequest, pb::DefragmentRequest, pb::HashRequest,
     pb::MoveLeaderRequest, pb::DowngradeRequest,
     pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
     pb::AuthEnableRequest, pb::AuthDisableRequest,
@@ -53,6 +80,10 @@ rule!([
 ] {});
 
 rule!([pb::RangeRequest, pb::Compare] {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         policy.check_range(Read, &KeyRange::of(self.key.clone(), self.range_end.clone()))
     }
@@ -92,6 +123,10 @@ impl Guarded for pb::TxnRequest {
 }
 
 impl Guarded for pb::WatchRequest {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
     /// Cancel and progress requests concern only watches that were authorized at creation.
     fn is_public(&self) -> bool {
         use pb::watch_request::RequestUnion::{CancelRequest, ProgressRequest};
@@ -107,6 +142,10 @@ impl Guarded for pb::WatchRequest {
 }
 
 impl Guarded for pb::WatchCreateRequest {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         let key = if self.key.is_empty() { Bytes::from_static(b"\0") } else { self.key.clone() };
         policy.check_range(Read, &KeyRange::of(key, self.range_end.clone()))
@@ -114,18 +153,30 @@ impl Guarded for pb::WatchCreateRequest {
 }
 
 impl Guarded for pb::LeaseTimeToLiveRequest {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         if self.keys { policy.check_lease(Read, LeaseId(self.id)) } else { policy.require_credentials() }
     }
 }
 
 impl Guarded for pb::LeaseLeasesRequest {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         policy.check_lease_list()
     }
 }
 
 impl Guarded for pb::AlarmRequest {
+    fn allows_backup(&self) -> bool {
+        self.action == i32::from(pb::alarm_request::AlarmAction::Get)
+    }
+
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
         let is_get = self.action == i32::from(pb::alarm_request::AlarmAction::Get);
         if is_get { policy.require_credentials() } else { policy.require_root() }
@@ -134,6 +185,10 @@ impl Guarded for pb::AlarmRequest {
 
 /// Needs no credentials, but fails with an invalid token.
 impl Guarded for pb::AuthStatusRequest {
+    fn allows_backup(&self) -> bool {
+        true
+    }
+
     fn check(&self, _: &Policy<'_>) -> Result<(), AuthError> {
         Ok(())
     }

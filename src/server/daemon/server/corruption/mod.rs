@@ -223,10 +223,17 @@ impl Checker {
     }
 
     async fn round(&self) -> Result<Round, raft::Error> {
-        let revision = self.state.store().revision();
-        // What made that revision is committed, so whoever has applied all that is has applied it.
-        self.raft.read_index().await?;
-        Ok(self.ask_all(Question { revision, applied: self.state.applied().0 }).await)
+        let store = self.state.store();
+        loop {
+            let (started_at, revision) = (self.state.applied().0, store.revision());
+            // The revision is committed, so the read index covers its entry.
+            self.raft.read_index().await?;
+            let question = Question { revision, applied: self.state.applied().0 };
+            // If an import has begun meanwhile, the revision may belong to the discarded history.
+            if store.import_session() <= started_at.0 {
+                return Ok(self.ask_all(question).await);
+            }
+        }
     }
 
     async fn ask_all(&self, question: Question) -> Round {
@@ -258,9 +265,11 @@ impl Checker {
     /// What this member holds.
     async fn own(&self, question: Question) -> Option<Data> {
         let applied = self.applied_soon(question.applied).await;
+        let session = self.state.comparable_session(question.applied)?;
         let store = self.state.store().clone();
         let hash = tokio::task::spawn_blocking(move || store.hash_anew(question.revision)).await.ok()?;
         match hash {
+            _ if self.state.store().import_session() != session => None,
             Ok((hash, _)) => Some(Data::Hash { hash: hash.hash, compacted: hash.compact_revision }),
             Err(kvorum_state::mvcc::Error::FutureRevision) if applied >= question.applied => {
                 Some(Data::Short)

@@ -51,10 +51,19 @@ pub(super) const KVORUM: &[Flag] = &[
          DISK is position.disk from /kvorum/state. A wiped data directory gets a new ID and needs a new \
          grant.",
     ),
+    Flag::bool("kvorum-standby", "false").releases(Releases::Kvorum).help(
+        "Refuse client requests while the cluster is empty and waits for a restore or migration. It has no \
+         effect after promotion, or if the cluster holds its own data.",
+    ),
     Flag::bool("kvorum-managed-membership", "false").releases(Releases::Kvorum).help(
         "Reject requests to add, remove, promote or update members unless they carry the kvorum-manager \
-         metadata. The operator must know of every membership change to prove that a quorum-loss recovery \
-         loses no data.",
+         metadata or, with --kvorum-service-credentials-file, the operator credential. The operator must \
+         know of every membership change to prove that a quorum-loss recovery loses no data.",
+    ),
+    Flag::text("kvorum-service-credentials-file", "").releases(Releases::Kvorum).help(
+        "File with the hashes of service credentials, one per line: operator sha256:HEX or backup \
+         sha256:HEX. The operator credential acts as root, and is required for bootstrap grants and managed \
+         membership changes. The backup credential can only read. Changes to the file need no restart.",
     ),
     Flag::duration("kvorum-discovery-timeout", "5m")
         .releases(Releases::Kvorum)

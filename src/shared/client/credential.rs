@@ -1,0 +1,282 @@
+//! Service credentials: bearer tokens for the operator and for backups, which do not depend on the auth store.
+//!
+//! A client sends a [`Credential`]. A member looks it up in [`CredentialHashes`], a file with one line per token:
+//!
+//! ```text
+//! operator sha256:HEX
+//! backup sha256:HEX
+//! ```
+//!
+//! Both sides reread their file, so a token can be replaced without a restart.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
+use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+
+use super::Client;
+
+static HEADER: HeaderName = HeaderName::from_static("kvorum-credential");
+
+/// The hash is fast and unsalted, so a token must be too long to guess.
+const TOKEN_LENGTHS: std::ops::RangeInclusive<usize> = 32..=512;
+const FILE_BYTES_MAX: usize = 64 << 10;
+const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What a service credential may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceRole {
+    /// Acts as root, changes a managed membership and grants bootstrap.
+    Operator,
+    /// Reads all data and changes nothing.
+    Backup,
+}
+
+impl ServiceRole {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Operator => "operator",
+            Self::Backup => "backup",
+        }
+    }
+
+    /// Returns the line of the hash file that gives this role to `token`.
+    pub fn hash_line(self, token: &str) -> String {
+        format!("{} sha256:{}\n", self.name(), hash(token.trim().as_bytes()))
+    }
+}
+
+/// A token that a client sends with every request. `Debug` does not show it.
+#[derive(Clone, Debug)]
+pub struct Credential(Source);
+
+#[derive(Clone, Debug)]
+enum Source {
+    Fixed(HeaderValue),
+    File(Arc<ReloadingFile<HeaderValue>>),
+}
+
+impl Credential {
+    /// Ignores whitespace around the token.
+    ///
+    /// # Errors
+    /// If the token is not 32 to 512 printable ASCII characters.
+    pub fn new(token: &str) -> Result<Self, String> {
+        Ok(Self(Source::Fixed(parse_token(token)?)))
+    }
+
+    /// Reads the token from a file, and follows changes to it.
+    ///
+    /// # Errors
+    /// If the file cannot be read or does not contain a valid token.
+    pub fn from_file(path: &Path) -> Result<Self, String> {
+        Ok(Self(Source::File(ReloadingFile::load(path, parse_token)?)))
+    }
+}
+
+impl Client {
+    /// Sends a service credential with every request. etcd and members without service credentials ignore it.
+    pub fn with_credential(mut self, credential: Credential) -> Client {
+        self.credential = Some(credential);
+        self
+    }
+
+    pub(super) fn add_credential(&self, headers: &mut HeaderMap) {
+        let token = match &self.credential {
+            Some(Credential(Source::Fixed(token))) => token.clone(),
+            Some(Credential(Source::File(file))) => file.current(),
+            None => return,
+        };
+        headers.insert(&HEADER, token);
+    }
+}
+
+/// The result of looking up a request's service credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CredentialCheck {
+    Missing,
+    Rejected,
+    Accepted(ServiceRole),
+}
+
+type HashTable = Arc<[(ServiceRole, String)]>;
+
+/// The service credentials that a member accepts.
+#[derive(Clone, Debug)]
+pub struct CredentialHashes(Arc<ReloadingFile<HashTable>>);
+
+impl CredentialHashes {
+    /// # Errors
+    /// If the file cannot be read, is malformed or lists no credential.
+    pub fn load(path: &Path) -> Result<Self, String> {
+        ReloadingFile::load(path, parse_hashes).map(Self)
+    }
+
+    pub fn check(&self, headers: &HeaderMap) -> CredentialCheck {
+        let Some(token) = headers.get(&HEADER) else { return CredentialCheck::Missing };
+        // The time that a comparison of hashes takes reveals nothing about a token.
+        let (presented, table) = (hash(token.as_bytes()), self.0.current());
+        let entry = table.iter().find(|(_, known)| *known == presented);
+        entry.map_or(CredentialCheck::Rejected, |(role, _)| CredentialCheck::Accepted(*role))
+    }
+}
+
+impl PartialEq for CredentialHashes {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.path == other.0.path
+    }
+}
+
+impl Eq for CredentialHashes {}
+
+fn hash(token: &[u8]) -> String {
+    digest(&SHA256, token).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn parse_token(text: &str) -> Result<HeaderValue, String> {
+    let text = text.trim();
+    let is_valid = TOKEN_LENGTHS.contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    let mut token = HeaderValue::from_str(text).ok().filter(|_| is_valid).ok_or_else(|| {
+        let (min, max) = TOKEN_LENGTHS.into_inner();
+        format!(
+            "a token must be {min} to {max} printable ASCII characters without spaces; generate one with \
+             `openssl rand -hex 32`"
+        )
+    })?;
+    token.set_sensitive(true);
+    Ok(token)
+}
+
+/// Errors do not quote the line, because it may be a token.
+fn parse_hashes(text: &str) -> Result<HashTable, String> {
+    let mut table: Vec<(ServiceRole, String)> = Vec::new();
+    let lines = text.lines().map(str::trim).zip(1..);
+    for (line, number) in lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
+        let (role, hash) = parse_hash_line(line).ok_or_else(|| {
+            format!("line {number} must be `operator sha256:HEX` or `backup sha256:HEX`, with 64 hex digits")
+        })?;
+        if table.iter().any(|(other, known)| *known == hash && *other != role) {
+            return Err(format!("line {number} gives a token a second role; use one token for each role"));
+        }
+        table.push((role, hash));
+    }
+    if table.is_empty() {
+        return Err("the file lists no credential; add a line `operator sha256:HEX`".to_owned());
+    }
+    Ok(table.into())
+}
+
+fn parse_hash_line(line: &str) -> Option<(ServiceRole, String)> {
+    let (name, rest) = line.split_once(char::is_whitespace)?;
+    let role = [ServiceRole::Operator, ServiceRole::Backup].into_iter().find(|role| role.name() == name)?;
+    let hex = rest.trim_start().strip_prefix("sha256:")?;
+    let is_hash = hex.len() == 2 * SHA256_OUTPUT_LEN && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hash.then(|| (role, hex.to_ascii_lowercase()))
+}
+
+/// The last valid contents of a small file.
+#[derive(Debug)]
+struct ReloadingFile<T> {
+    path: PathBuf,
+    parse: fn(&str) -> Result<T, String>,
+    cached: Mutex<Cached<T>>,
+}
+
+#[derive(Debug)]
+struct Cached<T> {
+    value: T,
+    error: Option<String>,
+    read_at: Instant,
+}
+
+impl<T: Clone + PartialEq> ReloadingFile<T> {
+    fn load(path: &Path, parse: fn(&str) -> Result<T, String>) -> Result<Arc<Self>, String> {
+        let value = read(path)
+            .and_then(|text| parse(&text))
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+        let cached = Mutex::new(Cached { value, error: None, read_at: Instant::now() });
+        Ok(Arc::new(Self { path: path.to_owned(), parse, cached }))
+    }
+
+    fn current(&self) -> T {
+        let mut cached = self.cached.lock();
+        if cached.read_at.elapsed() >= RELOAD_INTERVAL {
+            self.reload(&mut cached);
+        }
+        cached.value.clone()
+    }
+
+    fn reload(&self, cached: &mut Cached<T>) {
+        let (result, file) = (read(&self.path).and_then(|text| (self.parse)(&text)), self.path.display());
+        match &result {
+            Ok(value) if *value != cached.value => tracing::info!(%file, "reloaded service credentials"),
+            Err(error) if cached.error.as_ref() != Some(error) => {
+                tracing::warn!(%file, error, "failed to reload service credentials; keeping the previous ones");
+            }
+            _ => {}
+        }
+        cached.error = result.map(|value| cached.value = value).err();
+        cached.read_at = Instant::now();
+    }
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    let mut text = String::new();
+    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text)) {
+        Ok(size) if size <= FILE_BYTES_MAX => Ok(text),
+        Ok(_) => Err(format!("the file is larger than {} KiB", FILE_BYTES_MAX >> 10)),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CredentialCheck::{Accepted, Missing, Rejected};
+    use super::ServiceRole::{Backup, Operator};
+    use super::*;
+
+    const OLD: &str = "old-0123456789abcdef0123456789abcdef";
+    const NEW: &str = "new-0123456789abcdef0123456789abcdef";
+
+    #[test]
+    fn a_reload_replaces_the_hashes_unless_the_file_is_invalid() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("# comment\r\n\r\n{}", Operator.hash_line(OLD))).unwrap();
+        let hashes = CredentialHashes::load(file.path()).unwrap();
+        assert_eq!(hashes.check(&HeaderMap::new()), Missing);
+        let check =
+            |token| hashes.check(&[(HEADER.clone(), parse_token(token).unwrap())].into_iter().collect());
+        for (contents, expected) in [
+            (String::new(), [Accepted(Operator), Rejected]),
+            (Operator.hash_line(OLD) + &Operator.hash_line(NEW), [Accepted(Operator); 2]),
+            (Backup.hash_line(NEW), [Rejected, Accepted(Backup)]),
+        ] {
+            std::fs::write(&file, &contents).unwrap();
+            hashes.0.reload(&mut hashes.0.cached.lock());
+            assert_eq!([OLD, NEW].map(check), expected, "{contents}");
+        }
+    }
+
+    #[test]
+    fn errors_and_debug_output_never_contain_a_token() {
+        for (contents, expected) in [
+            (format!("\noperator {OLD}"), "line 2 must be"),
+            (Operator.hash_line(OLD).replace("operator", "root"), "line 1 must be"),
+            ("backup sha256:abc".to_owned(), "64 hex digits"),
+            (Operator.hash_line(OLD) + &Backup.hash_line(OLD), "second role"),
+            ("# comment".to_owned(), "no credential"),
+        ] {
+            let error = parse_hashes(&contents).unwrap_err();
+            assert!(error.contains(expected) && !error.contains(OLD), "{error}");
+        }
+        for token in ["short".to_owned(), format!("{OLD}\n{NEW}"), OLD.repeat(20), Operator.hash_line(OLD)] {
+            assert!(!Credential::new(&token).unwrap_err().contains(OLD));
+        }
+        assert!(!format!("{:?}", Credential::new(&format!("{OLD}\n")).unwrap()).contains(OLD));
+    }
+}
