@@ -8,6 +8,9 @@ pub mod build;
 pub mod platform;
 pub mod members;
 pub mod tenure;
+mod auth_sync;
+mod certificates;
+mod importer;
 pub mod reconcile;
 pub mod controller;
 

@@ -1,13 +1,13 @@
 //! Talks to the members: asks what they know, and changes the membership. I/O, and no decisions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_api::EtcdDiscovery;
 use kvorum_client::{
-    self as client, Client, Consistency, Error, Link, MemberState, Membership, Names, Role, ServerState,
-    Timeouts, Tls,
+    self as client, Client, Consistency, Credential, Error, Link, MemberState, Membership, Names, Role,
+    ServerState, Timeouts, Tls,
 };
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::reason::ReasonCode;
@@ -61,6 +61,12 @@ fn reason_code(error: &Error) -> Option<ReasonCode> {
     })
 }
 
+/// Returns whether the member enforces auth and has either other service credentials or none.
+fn is_unauthenticated(error: &Error) -> bool {
+    error.reason() == Some(ReasonCode::CredentialRejected)
+        || error.text() == Some("etcdserver: user name is empty")
+}
+
 /// Returns whether the membership change failed because it had already been made.
 fn is_already_applied(error: &Error) -> bool {
     matches!(
@@ -79,6 +85,7 @@ pub fn is_refusal(error: &PlatformError) -> bool {
         ReasonCode::TooManyLearners,
         ReasonCode::MembershipChanged,
         ReasonCode::MembershipManaged,
+        ReasonCode::CredentialRejected,
     ];
     error.is_unsent() || reason_code(error).is_some_and(|code| rejections.contains(&code))
 }
@@ -87,15 +94,32 @@ pub fn is_refusal(error: &PlatformError) -> bool {
 #[derive(Default)]
 pub struct Members {
     clients: Mutex<HashMap<String, Client>>,
+    tls: Mutex<Option<kvorum_tls::Connector>>,
+    credential: Mutex<Option<Credential>>,
+    /// The URLs of the members that denied the last status request.
+    denied: Mutex<HashSet<String>>,
 }
 
 impl Members {
+    /// Sets the certificates for `https` URLs, and closes the connections that used other ones.
+    pub(crate) fn set_tls(&self, tls: Option<kvorum_tls::Connector>) {
+        let previous = std::mem::replace(&mut *self.tls.lock(), tls.clone());
+        if previous != tls {
+            self.clients.lock().clear();
+        }
+    }
+
+    pub(crate) fn set_credential(&self, credential: Option<Credential>) {
+        *self.credential.lock() = credential;
+    }
+
     /// Asks every member that has an address, all at once.
     pub async fn ask(&self, observed: &Observed) -> BTreeMap<MemberName, Answer> {
         let reachable = observed.processes.iter();
         let reachable = reachable.filter_map(|(name, process)| Some((name.clone(), process.ask_at.clone()?)));
         let reachable: Vec<_> = reachable.collect();
         self.forget_all_but(&reachable);
+        self.denied.lock().clear();
         let asked = reachable.into_iter().map(|(name, url)| async move {
             let answer = timeout(ASKED_WITHIN, self.answer_of(&url)).await;
             let hangs = |_| Answer::Silent { detail: "request timed out".to_owned() };
@@ -138,6 +162,13 @@ impl Members {
         }
         (observed.links, observed.compared, observed.measured) = (links, compared, measured);
         (observed.releases, observed.guards) = (releases, guards);
+        let authorized = told.iter().filter(|(.., state)| state.operator_authorized == Some(true));
+        observed.auth.accepted_by = authorized.map(|(name, ..)| name.clone()).collect();
+        for (name, process) in &observed.processes {
+            if process.ask_at.as_ref().is_some_and(|url| self.denied.lock().contains(url)) {
+                observed.auth.rejected_by.insert(name.clone());
+            }
+        }
         let unjoined = self.unjoined_releases(observed).await;
         observed.releases.extend(unjoined);
     }
@@ -249,6 +280,9 @@ impl Members {
             Step::AddLearner { peer_url, .. } => {
                 client.add_member(std::slice::from_ref(peer_url), Role::Learner, seen).await.map(drop)
             }
+            Step::UpdatePeerUrl { id, peer_url, .. } => {
+                client.update_member(*id, std::slice::from_ref(peer_url), seen).await.map(drop)
+            }
             Step::Promote { id, .. } => client.promote_member(*id, seen).await.map(drop),
             Step::Remove { id, .. } => client.remove_member(*id, seen).await.map(drop),
             Step::MoveLeader { to_id, .. } => client.move_leader(*to_id).await.map(drop),
@@ -280,6 +314,10 @@ impl Members {
                 self.standing(url).await.unwrap_or_else(silent)
             }
             Ok(told) => Answer::Told(told),
+            Err(error) if is_unauthenticated(&error) => {
+                self.denied.lock().insert(url.to_owned());
+                Answer::Silent { detail: error.to_string() }
+            }
             // Somebody is there and does not serve.
             Err(error) if !error.is_unsent() => {
                 let silent = || Answer::Silent { detail: error.to_string() };
@@ -314,6 +352,8 @@ impl Members {
             version: status.version,
             last: LogIndex(status.raft_index),
             applied: LogIndex(status.raft_applied_index),
+            used_bytes: status.db_size_in_use,
+            quota_bytes: status.db_size_quota,
             no_space: status.errors.iter().any(|error| error.ends_with(" alarm:NOSPACE")),
             corrupt: status.errors.iter().any(|error| error.ends_with(" alarm:CORRUPT")),
             position,
@@ -326,18 +366,29 @@ impl Members {
 
     /// A client of the leader only: it alone can promote and hand over, and it knows best whether
     /// a change is safe.
-    fn leader(&self, observed: &Observed) -> Result<Client, Error> {
+    pub(crate) fn leader(&self, observed: &Observed) -> Result<Client, Error> {
         let leading = observed.told().find(|(_, told)| told.leader == Some(told.member));
         let url = leading.and_then(|(name, _)| observed.processes.get(name)?.ask_at.as_deref());
         self.client(url.ok_or(Error::NoEndpoint)?)
     }
 
     fn client(&self, url: &str) -> Result<Client, Error> {
+        let client = self.connection(url)?;
+        Ok(match self.credential.lock().clone() {
+            Some(credential) => client.with_credential(credential),
+            None => client,
+        })
+    }
+
+    fn connection(&self, url: &str) -> Result<Client, Error> {
         let mut clients = self.clients.lock();
         if let Some(client) = clients.get(url) {
             return Ok(client.clone());
         }
-        let client = Client::connect([url], ASK)?;
+        let client = match self.tls.lock().clone() {
+            Some(tls) => Client::connect_to_peer(Names::default(), tls, [url], ASK)?,
+            None => Client::connect([url], ASK)?,
+        };
         clients.insert(url.to_owned(), client.clone());
         Ok(client)
     }

@@ -11,6 +11,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::failures::Failures;
+use super::auth_sync::{AuthCache, AuthSync};
+use super::certificates::Certificates;
+use super::importer::Importer;
 use super::members::{Members, is_refusal};
 use super::observed::Observed;
 use super::plan::{halt_on_rejection, launch_to_check, plan_after_failures, record_guard, surroundings};
@@ -34,6 +37,9 @@ pub struct Reconciler<P> {
     pub platform: P,
     tenure: Tenure,
     members: Members,
+    auth_cache: Mutex<AuthCache>,
+    certificates: Certificates,
+    importer: Importer,
     failures: Mutex<Failures>,
     /// The servers refused the last change of the membership for certain. Forgotten, it counts as open.
     refused: Mutex<bool>,
@@ -81,6 +87,9 @@ impl<P: Platform> Reconciler<P> {
             platform,
             tenure,
             members: Members::default(),
+            auth_cache: Mutex::default(),
+            certificates: Certificates::default(),
+            importer: Importer::default(),
             failures: Mutex::default(),
             refused: Mutex::default(),
             clock,
@@ -136,7 +145,22 @@ impl<P: Platform> Reconciler<P> {
             self.clock.now(),
         );
         let check_again_after = if failure.is_some() { AFTER_FAILURE } else { plan.check_again_after };
+        let import_delay = self.importer.act(&self.platform, &self.tenure, &observed, &found).await;
+        let check_again_after = check_again_after.min(import_delay);
+        // A sync can take seconds, so it waits while the members are being changed.
+        let is_idle = plan.step == Step::Nothing || failure.is_some();
+        let auth_delay = if is_idle { self.auth().sync(&observed).await } else { None };
+        let check_again_after = check_again_after.min(auth_delay.unwrap_or(Duration::MAX));
         Ok(Pass { observed, plan: Some(plan), report, upkeep, failure, check_again_after })
+    }
+
+    fn auth(&self) -> AuthSync<'_, P> {
+        AuthSync {
+            platform: &self.platform,
+            tenure: &self.tenure,
+            members: &self.members,
+            cache: &self.auth_cache,
+        }
     }
 
     async fn look(&self) -> Result<Look<P::Found>, PlatformError> {
@@ -148,8 +172,12 @@ impl<P: Platform> Reconciler<P> {
             }
         };
         *self.unseen.lock() = None;
+        self.members.set_tls(self.certificates.connect(&self.platform, &mut observed).await);
+        self.auth().load_credential(&mut observed).await;
         observed.answers = self.members.ask(&observed).await;
         self.members.survey(&mut observed).await;
+        observed.tls = self.certificates.sync(&self.platform, &self.tenure, &observed).await;
+        self.importer.observe(&self.platform, &self.members, &mut observed).await;
         observed.registry.token = self.members.token(&observed).await;
         observed.start_failures = self.failures.lock().starts();
         let mut decided = validate(&observed).map(|validated| {
@@ -165,6 +193,9 @@ impl<P: Platform> Reconciler<P> {
             if let Some(rejection) = checked.unwrap_or_else(|error| Some(chain(&error))) {
                 *plan = halt_on_rejection(&launch.member, rejection);
             }
+        }
+        if decided.is_ok() {
+            self.auth().observe(&mut observed).await;
         }
         self.tenure.require("act on the observed state")?;
         Ok(Look { observed, found, decided })
@@ -221,6 +252,7 @@ impl<P: Platform> Reconciler<P> {
             Step::Nothing => Ok(()),
             Step::AddLearner { .. }
             | Step::Promote { .. }
+            | Step::UpdatePeerUrl { .. }
             | Step::MoveLeader { .. }
             | Step::Remove { .. } => self.members.change(step, observed).await,
             Step::Grant { grants } => {

@@ -1,0 +1,200 @@
+//! Computes the requests that make the auth store match the spec.
+//!
+//! Grants come before revocations, so a client keeps any access that both the old and the new spec allow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use kvorum_api::{AuthMethod, AuthPermission, AuthRole, AuthSpec, AuthStatus, AuthUser, KeyAccess};
+
+use super::{ROOT, declared_users};
+
+/// All users and roles of a cluster. The details of undeclared ones are not read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store {
+    pub enabled: bool,
+    pub users: BTreeMap<String, StoredUser>,
+    pub roles: BTreeMap<String, Vec<(KeyRange, KeyAccess)>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredUser {
+    pub roles: BTreeSet<String>,
+    pub login: Login,
+}
+
+/// The result of logging in with the declared password. The API has no other way to check a password.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Login {
+    /// There is no password to try.
+    #[default]
+    Skipped,
+    /// Logins fail while auth is disabled.
+    Disabled,
+    Succeeded,
+    WrongPassword,
+    /// The user was created without a password, which cannot be changed.
+    Passwordless,
+}
+
+/// A key range in etcd's encoding: an empty `end` means one key, and `\0` means no upper bound.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyRange {
+    pub key: Vec<u8>,
+    pub end: Vec<u8>,
+}
+
+impl KeyRange {
+    fn of(permission: &AuthPermission) -> Self {
+        let bytes = |text: &Option<String>| text.clone().unwrap_or_default().into_bytes();
+        match permission.prefix.as_deref().map(str::as_bytes) {
+            None => Self { key: bytes(&permission.key), end: bytes(&permission.range_end) },
+            Some([]) => Self { key: vec![0], end: vec![0] },
+            // UTF-8 never contains the byte 0xff.
+            Some(prefix @ [head @ .., last]) => {
+                Self { key: prefix.to_vec(), end: [head, &[last + 1]].concat() }
+            }
+        }
+    }
+}
+
+/// One request to the Auth service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    AddRole { role: String },
+    DeleteRole { role: String },
+    GrantPermission { role: String, range: KeyRange, access: KeyAccess },
+    RevokePermission { role: String, range: KeyRange },
+    AddUser { user: String, method: AuthMethod },
+    DeleteUser { user: String },
+    SetPassword { user: String },
+    GrantRole { user: String, role: String },
+    RevokeRole { user: String, role: String },
+    Enable,
+    Disable,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AddRole { role } => write!(f, "add role {role}"),
+            Self::DeleteRole { role } => write!(f, "delete role {role}"),
+            Self::GrantPermission { role, range, access } => {
+                write!(f, "grant {access:?} on {} to role {role}", range.key.escape_ascii())
+            }
+            Self::RevokePermission { role, range } => {
+                write!(f, "revoke access to {} from role {role}", range.key.escape_ascii())
+            }
+            Self::AddUser { user, .. } => write!(f, "add user {user}"),
+            Self::DeleteUser { user } => write!(f, "delete user {user}"),
+            Self::SetPassword { user } => write!(f, "set the password of user {user}"),
+            Self::GrantRole { user, role } => write!(f, "grant role {role} to user {user}"),
+            Self::RevokeRole { user, role } => write!(f, "revoke role {role} from user {user}"),
+            Self::Enable => f.write_str("enable authentication"),
+            Self::Disable => f.write_str("disable authentication"),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Changes {
+    first: Vec<Change>,
+    last: Vec<Change>,
+}
+
+/// Returns the changes in the order in which to apply them. Only users and roles in `managed` are removed.
+pub fn diff(spec: Option<&AuthSpec>, managed: Option<&AuthStatus>, store: &Store) -> Vec<Change> {
+    let mut changes = Changes::default();
+    match spec {
+        Some(spec) => {
+            spec.roles.iter().for_each(|role| changes.update_role(role, store));
+            declared_users(spec).for_each(|user| changes.update_user(&user, store));
+        }
+        None if managed.is_some() && store.enabled => changes.first.push(Change::Disable),
+        None => {}
+    }
+    if let Some(managed) = managed {
+        changes.prune(spec.unwrap_or(&AuthSpec::default()), managed, store);
+    }
+    let enable = (spec.is_some() && !store.enabled).then_some(Change::Enable);
+    changes.first.into_iter().chain(changes.last).chain(enable).collect()
+}
+
+impl Changes {
+    fn update_role(&mut self, declared: &AuthRole, store: &Store) {
+        let role = || declared.name.clone();
+        let stored = store.roles.get(&declared.name);
+        if stored.is_none() {
+            self.first.push(Change::AddRole { role: role() });
+        }
+        let stored = || stored.into_iter().flatten();
+        let mut actual = merge(stored().cloned());
+        for (range, access) in
+            merge(declared.permissions.iter().map(|rule| (KeyRange::of(rule), rule.access)))
+        {
+            let current = actual.remove(&range);
+            if current == Some(access) {
+                continue;
+            }
+            // A grant replaces only the first permission with its key, so it cannot narrow any other.
+            let narrows = current.is_some() && access != KeyAccess::ReadWrite;
+            if narrows && stored().filter(|(other, _)| other.key == range.key).count() > 1 {
+                self.first.push(Change::RevokePermission { role: role(), range: range.clone() });
+            }
+            self.first.push(Change::GrantPermission { role: role(), range, access });
+        }
+        self.last.extend(actual.into_keys().map(|range| Change::RevokePermission { role: role(), range }));
+    }
+
+    fn update_user(&mut self, declared: &AuthUser, store: &Store) {
+        let (user, method) = (|| declared.name.clone(), declared.authentication);
+        let stored = store.users.get(&declared.name);
+        let mut actual = stored.map(|stored| stored.roles.clone()).unwrap_or_default();
+        match (method, stored.map(|stored| stored.login)) {
+            (_, None) => self.first.push(Change::AddUser { user: user(), method }),
+            (AuthMethod::Password, Some(Login::WrongPassword | Login::Disabled)) => {
+                self.first.push(Change::SetPassword { user: user() });
+            }
+            // Root cannot be deleted while auth is enabled.
+            (AuthMethod::Password, Some(Login::Passwordless))
+            | (AuthMethod::Certificate, Some(Login::WrongPassword | Login::Succeeded))
+                if declared.name != ROOT =>
+            {
+                self.first
+                    .extend([Change::DeleteUser { user: user() }, Change::AddUser { user: user(), method }]);
+                actual.clear();
+            }
+            _ => {}
+        }
+        let desired: BTreeSet<String> = declared.roles.iter().cloned().collect();
+        let missing = desired.difference(&actual).cloned();
+        self.first.extend(missing.map(|role| Change::GrantRole { user: user(), role }));
+        let extra = actual.difference(&desired).filter(|_| declared.name != ROOT).cloned();
+        self.last.extend(extra.map(|role| Change::RevokeRole { user: user(), role }));
+    }
+
+    fn prune(&mut self, spec: &AuthSpec, managed: &AuthStatus, store: &Store) {
+        for name in managed.users.iter().map(|user| &user.name) {
+            if store.users.contains_key(name) && spec.users.iter().all(|user| user.name != *name) {
+                self.last.push(Change::DeleteUser { user: name.clone() });
+            }
+        }
+        for name in &managed.roles {
+            if store.roles.contains_key(name) && spec.roles.iter().all(|role| role.name != *name) {
+                self.last.push(Change::DeleteRole { role: name.clone() });
+            }
+        }
+    }
+}
+
+/// Combines the permissions on each range.
+fn merge(permissions: impl Iterator<Item = (KeyRange, KeyAccess)>) -> BTreeMap<KeyRange, KeyAccess> {
+    let mut merged = BTreeMap::new();
+    for (range, access) in permissions {
+        let combined = merged.entry(range).or_insert(access);
+        if *combined != access {
+            *combined = KeyAccess::ReadWrite;
+        }
+    }
+    merged
+}

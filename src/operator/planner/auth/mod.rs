@@ -1,0 +1,161 @@
+//! Decisions about service credentials and `spec.auth`.
+//!
+//! Members get the operator's credential before auth is enabled, and keep it until auth is disabled, so the operator
+//! is never locked out. `status.auth` lists the users and roles that the operator manages. It is published before they
+//! are created, and [`diff()`] deletes no others. Tokens and passwords never enter this crate.
+
+mod diff;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use kvorum_api::{AuthMethod, AuthSpec, AuthUser, KvorumClusterSpec, PasswordSecretRef};
+use kvorum_core::feature::FeatureLevel;
+
+pub use self::diff::{Change, KeyRange, Login, Store, StoredUser, diff};
+pub use self::status::obsolete_secrets;
+pub(crate) use self::status::{condition, rejection_message, status};
+use crate::feature::cluster_level;
+use crate::names::MemberName;
+use crate::observed::Observed;
+
+/// The name of the built-in user and of its role.
+pub const ROOT: &str = "root";
+
+/// The key of the operator's token in the credentials Secret.
+pub const OPERATOR_KEY: &str = "operator";
+/// The key of the read-only token.
+pub const BACKUP_KEY: &str = "backup";
+/// The key of the tokens' hashes. Members mount only this key.
+pub const HASHES_KEY: &str = "hashes";
+
+/// Gives a member the path of the hashes. Kvorum 0.1 ignores the variable, but would exit on the flag.
+pub const CREDENTIALS_VARIABLE: &str = "KVORUM_SERVICE_CREDENTIALS_FILE";
+
+pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel(1);
+
+/// What a reconcile observed about credentials and the auth store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuthView {
+    /// Why the credentials Secret cannot be read or written.
+    pub credential_error: Option<String>,
+    /// Members that confirmed the operator's credential.
+    pub accepted_by: BTreeSet<MemberName>,
+    /// Members that enforce auth and deny the operator's requests.
+    pub rejected_by: BTreeSet<MemberName>,
+    /// One message for each password that cannot be used.
+    pub password_errors: Vec<String>,
+    /// Whether auth is enabled, if the leader responded.
+    pub enabled: Option<bool>,
+    /// The auth store, unless it or the spec has changed since it was last read.
+    pub store: Option<Store>,
+    /// Why the last attempt to update the auth store failed.
+    pub sync_error: Option<String>,
+}
+
+pub fn credentials_secret_name(cluster: &str) -> String {
+    format!("{cluster}-credentials")
+}
+
+pub fn root_secret_name(cluster: &str) -> String {
+    format!("{cluster}-root")
+}
+
+pub fn user_secret_name(cluster: &str, user: &str) -> String {
+    format!("{cluster}-user-{user}")
+}
+
+/// Returns the users that need a client certificate.
+pub fn certificate_users(spec: &KvorumClusterSpec) -> impl Iterator<Item = &str> {
+    let users = spec.auth.iter().flat_map(|auth| &auth.users);
+    users.filter(|user| user.authentication == AuthMethod::Certificate).map(|user| user.name.as_str())
+}
+
+/// Returns root, followed by the users of the spec.
+pub fn declared_users(spec: &AuthSpec) -> impl Iterator<Item = AuthUser> {
+    std::iter::once(root_user(spec)).chain(spec.users.iter().cloned())
+}
+
+fn root_user(spec: &AuthSpec) -> AuthUser {
+    AuthUser {
+        name: ROOT.to_owned(),
+        roles: vec![ROOT.to_owned()],
+        authentication: AuthMethod::Password,
+        password_secret_ref: spec.root_password_secret_ref.clone(),
+    }
+}
+
+/// Returns the location of a user's given or generated password.
+pub fn password_ref(cluster: &str, user: &AuthUser) -> PasswordSecretRef {
+    user.password_secret_ref.clone().unwrap_or_else(|| {
+        PasswordSecretRef::new(match user.name.as_str() {
+            ROOT => root_secret_name(cluster),
+            name => user_secret_name(cluster, name),
+        })
+    })
+}
+
+/// Returns whether the spec uses a feature that needs service credentials.
+pub fn spec_needs_credentials(spec: &KvorumClusterSpec) -> bool {
+    spec.auth.is_some() || spec.tls.is_some() || spec.bootstrap.imports_data()
+}
+
+/// Returns whether the credentials Secret must exist. It outlives the spec fields while any member uses it.
+pub fn uses_credentials(observed: &Observed) -> bool {
+    spec_needs_credentials(&observed.spec) || is_managed(observed) || any_member_has_credentials(observed)
+}
+
+/// Returns whether members must run with service credentials. The rolling update that adds them waits for the
+/// Secret, because a Pod cannot start without it.
+pub(crate) fn members_need_credentials(observed: &Observed) -> bool {
+    let awaits_secret = observed.auth.credential_error.is_some()
+        && !observed.processes.is_empty()
+        && !any_member_has_credentials(observed);
+    observed.status.auth.is_some() || spec_needs_credentials(&observed.spec) && !awaits_secret
+}
+
+fn any_member_has_credentials(observed: &Observed) -> bool {
+    observed.processes.values().any(|process| process.settings.has_credentials())
+}
+
+/// Returns whether `spec.auth` is set or its removal is unfinished.
+pub fn is_managed(observed: &Observed) -> bool {
+    observed.spec.auth.is_some() || observed.status.auth.is_some()
+}
+
+/// Returns whether members deny the operator's requests and no leader reports on their health.
+pub(crate) fn is_locked_out(observed: &Observed) -> bool {
+    !observed.auth.rejected_by.is_empty() && (observed.links.is_none() || observed.list().is_none())
+}
+
+/// Returns whether the operator may change the auth store now.
+pub fn may_sync(observed: &Observed) -> bool {
+    observed.auth.enabled.is_some()
+        && !observed.spec.paused
+        && !observed.deleting
+        && blocker(observed).is_none()
+}
+
+/// Returns what must happen before `spec.auth` can be applied.
+fn blocker(observed: &Observed) -> Option<String> {
+    if observed.cluster_id().is_none() {
+        return Some("the cluster to bootstrap".to_owned());
+    }
+    if observed.awaits_import() {
+        return Some("the restore or migration to complete".to_owned());
+    }
+    if cluster_level(observed).unwrap_or_default() < FEATURE_LEVEL {
+        return Some(format!("feature level {FEATURE_LEVEL}; see the FeatureLevelReady condition"));
+    }
+    if observed.spec.auth.is_none() || observed.auth.enabled != Some(false) {
+        return None;
+    }
+    let unprepared = observed.processes.iter().filter(|(name, process)| match observed.told_by(name) {
+        Some(_) => !observed.auth.accepted_by.contains(name),
+        None => !process.settings.has_credentials() && !process.state.is_stopping(),
+    });
+    let names: Vec<_> = unprepared.map(|(name, _)| name.to_string()).collect();
+    (!names.is_empty()).then(|| format!("{} to load the operator's credential", names.join(", ")))
+}

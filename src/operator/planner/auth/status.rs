@@ -1,0 +1,151 @@
+//! `status.auth` and the AuthReady condition.
+
+use kvorum_api::ConditionReason::{
+    AuthEnforced, AuthFailed, AuthPending, AuthWithoutTLS, CredentialRejected, PasswordUnavailable, StaleView,
+};
+use kvorum_api::ConditionStatus::{False, True, Unknown};
+use kvorum_api::{
+    AuthMethod, AuthStatus, AuthUser, AuthUserStatus, ConditionReason, ConditionStatus, ConditionType,
+};
+
+use super::{
+    Login, ROOT, Store, blocker, credentials_secret_name, declared_users, diff, may_sync, password_ref,
+    root_user, spec_needs_credentials, user_secret_name,
+};
+use crate::observed::Observed;
+
+type Verdict = (ConditionStatus, ConditionReason, String);
+
+/// Returns `status.auth`. A user or role becomes managed in the first reconcile that may create it.
+pub(crate) fn status(observed: &Observed) -> Option<AuthStatus> {
+    let (previous, store) = (observed.status.auth.as_ref(), observed.auth.store.as_ref());
+    let Some(enabled) = observed.auth.enabled else { return previous.cloned() };
+    let Some(spec) = observed.spec.auth.as_ref().filter(|_| may_sync(observed)) else {
+        let is_removed =
+            observed.spec.auth.is_none() && store.is_some_and(|store| diff(None, previous, store).is_empty());
+        return previous.filter(|_| !is_removed).map(|previous| AuthStatus { enabled, ..previous.clone() });
+    };
+    let describe = |user: &AuthUser| AuthUserStatus {
+        name: user.name.clone(),
+        secret_name: secret_name(observed, user),
+    };
+    let removed_users = previous.into_iter().flat_map(|previous| &previous.users).filter(|old| {
+        spec.users.iter().all(|user| user.name != old.name)
+            && store.is_none_or(|store| store.users.contains_key(&old.name))
+    });
+    let removed_roles = previous.into_iter().flat_map(|previous| &previous.roles).filter(|old| {
+        spec.roles.iter().all(|role| role.name != **old)
+            && store.is_none_or(|store| store.roles.contains_key(*old))
+    });
+    Some(AuthStatus {
+        enabled,
+        root_password_secret_ref: password_ref(&observed.cluster.name, &root_user(spec)),
+        users: spec.users.iter().map(describe).chain(removed_users.cloned()).collect(),
+        roles: spec.roles.iter().map(|role| &role.name).chain(removed_roles).cloned().collect(),
+    })
+}
+
+fn secret_name(observed: &Observed, user: &AuthUser) -> Option<String> {
+    let cluster = &observed.cluster.name;
+    let is_issued = observed.spec.tls.as_ref().is_some_and(|tls| tls.secrets.is_none());
+    match user.authentication {
+        AuthMethod::Password => Some(password_ref(cluster, user).name),
+        AuthMethod::Certificate => {
+            is_issued.then(|| format!("{}-tls", user_secret_name(cluster, &user.name)))
+        }
+    }
+}
+
+/// Returns the generated Secrets that the spec no longer uses. Removing all of `spec.auth` keeps them, because
+/// applications may still mount them.
+pub fn obsolete_secrets(observed: &Observed) -> Vec<String> {
+    let (Some(spec), Some(managed)) = (&observed.spec.auth, &observed.status.auth) else { return Vec::new() };
+    let in_use: Vec<_> = declared_users(spec).filter_map(|user| secret_name(observed, &user)).collect();
+    let generated = managed.users.iter().filter_map(|user| {
+        let name = user.secret_name.as_ref()?;
+        let suffix = name.strip_prefix(&user_secret_name(&observed.cluster.name, &user.name))?;
+        matches!(suffix, "" | "-tls").then_some(name)
+    });
+    generated.filter(|name| !in_use.contains(name)).cloned().collect()
+}
+
+/// Returns `None` if the operator does not manage auth and has no problem with its credential.
+pub(crate) fn condition(observed: &Observed) -> Option<Verdict> {
+    let view = &observed.auth;
+    if let Some(error) = &view.credential_error {
+        return Some((False, AuthFailed, error.clone()));
+    }
+    if !view.rejected_by.is_empty() {
+        return Some((False, CredentialRejected, rejection_message(observed)));
+    }
+    if observed.spec.auth.is_none() && status(observed).is_none() {
+        return None;
+    }
+    if !view.password_errors.is_empty() {
+        return Some((False, PasswordUnavailable, view.password_errors.join("; ")));
+    }
+    Some(match (blocker(observed), &view.sync_error) {
+        (Some(blocker), _) => (False, AuthPending, format!("spec.auth is waiting for {blocker}")),
+        (None, Some(error)) => (False, AuthFailed, error.clone()),
+        (None, None) => progress(observed),
+    })
+}
+
+fn progress(observed: &Observed) -> Verdict {
+    let pending = |work: &str| {
+        let until = if observed.spec.paused { " until spec.paused is false" } else { "" };
+        (False, AuthPending, format!("waiting to {work}{until}"))
+    };
+    let Some(spec) = &observed.spec.auth else { return pending("disable authentication") };
+    if let Some(store) = &observed.auth.store {
+        let changes = diff(Some(spec), observed.status.auth.as_ref(), store);
+        return changes
+            .first()
+            .map_or_else(|| enforced(observed, store), |change| pending(&change.to_string()));
+    }
+    // An operator restart or a leader election does not disable auth, so the last result stands.
+    let previous = observed.status.conditions.iter().find(|condition| {
+        (condition.kind, condition.status) == (ConditionType::AuthReady, True)
+            && condition.observed_generation == observed.generation
+    });
+    match (observed.auth.enabled, previous) {
+        (Some(false), _) => pending("enable authentication"),
+        (_, Some(previous)) => (True, previous.reason, previous.message.clone()),
+        (Some(true), None) => pending("update users and roles"),
+        (None, None) => (Unknown, StaleView, "the auth status could not be read from a leader".to_owned()),
+    }
+}
+
+fn enforced(observed: &Observed, store: &Store) -> Verdict {
+    let note = match store.users.get(ROOT).map(|root| root.login) {
+        Some(Login::Passwordless) => "; root was created without a password, so its Secret has no effect",
+        _ => "",
+    };
+    if observed.spec.tls.is_some() {
+        return (True, AuthEnforced, format!("authentication is enforced{note}"));
+    }
+    let message = format!(
+        "authentication is enforced, but credentials travel in clear text and the peer port accepts any \
+         connection; set spec.tls{note}"
+    );
+    (True, AuthWithoutTLS, message)
+}
+
+/// Explains why members deny the operator's requests, and how to fix it.
+pub(crate) fn rejection_message(observed: &Observed) -> String {
+    let rejecting = &observed.auth.rejected_by;
+    let members = rejecting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let mut processes = rejecting.iter().filter_map(|name| observed.processes.get(name));
+    if processes.all(|process| process.settings.has_credentials()) {
+        let secret = credentials_secret_name(&observed.cluster.name);
+        return format!(
+            "the operator's credential is rejected by {members} until Secret {secret} is reloaded; if this \
+             lasts more than two minutes, restart these members one at a time"
+        );
+    }
+    let first = if spec_needs_credentials(&observed.spec) { "" } else { "set spec.auth and " };
+    format!(
+        "authentication is enabled, but the operator has no credential for {members}; run `etcdctl auth \
+         disable`, or {first}restart these members one at a time"
+    )
+}

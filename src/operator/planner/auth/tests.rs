@@ -1,0 +1,233 @@
+//! The diff, the order in which auth is turned on and off, and validation.
+
+use kvorum_api::ConditionReason::*;
+use kvorum_api::{AuthStatus, ConditionReason, ConditionType, KeyAccess};
+use serde_json::json;
+
+use super::*;
+use crate::report::tests::look;
+use crate::report::{Outcome, report};
+use crate::validate::{Invalid, document};
+use crate::{Answer, Report, Settings, Step, plan, validate};
+
+const APP: &str =
+    "{users: [{name: app, roles: [app]}], roles: [{name: app, permissions: [{access: Read, prefix: a}]}]}";
+
+fn parse(auth: &str) -> Result<AuthSpec, Invalid> {
+    let manifest = format!(
+        "{{apiVersion: kvorum.dev/v1alpha1, kind: KvorumCluster, metadata: {{name: db}}, spec: {{auth: {auth}}}}}"
+    );
+    Ok(document(&manifest, None)?.spec.auth.unwrap())
+}
+
+fn range(key: &str, end: &str) -> KeyRange {
+    KeyRange { key: key.into(), end: end.into() }
+}
+
+/// The store after applying [`APP`] to a cluster with an imported user and role.
+fn synced() -> Store {
+    let user = |name: &str| {
+        (name.to_owned(), StoredUser { roles: [name.to_owned()].into(), login: Login::Succeeded })
+    };
+    let role = |name: &str| (name.to_owned(), vec![(range("a", "b"), KeyAccess::Read)]);
+    Store {
+        enabled: true,
+        users: [ROOT, "app", "imported"].map(user).into(),
+        roles: ["app", "imported"].map(role).into(),
+    }
+}
+
+fn managed() -> AuthStatus {
+    let status = json!({
+        "enabled": true, "rootPasswordSecretRef": {"name": "db-root"},
+        "users": [{"name": "app", "secretName": "db-user-app"}], "roles": ["app"],
+    });
+    serde_json::from_value(status).unwrap()
+}
+
+fn changes(spec: Option<&AuthSpec>, store: &Store) -> String {
+    diff(spec, Some(&managed()), store).iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// A healthy cluster whose members accept the credential, with the spec [`APP`] and no status.
+fn cluster() -> Observed {
+    let mut observed = look(&[]);
+    observed.spec.auth = Some(parse(APP).unwrap());
+    for (name, process) in &mut observed.processes {
+        process.settings = Settings::of(&observed.spec);
+        observed.auth.accepted_by.insert(name.clone());
+        if let Some(Answer::Told(member)) = observed.answers.get_mut(name) {
+            member.feature_level = Some(FEATURE_LEVEL);
+        }
+    }
+    observed
+}
+
+/// Plans and publishes the status.
+fn reconcile(observed: &mut Observed) -> (Step, Report) {
+    let validated = validate(observed).unwrap();
+    let plan = plan(&validated, observed, &[]);
+    let report = report(
+        observed,
+        Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false },
+    );
+    observed.status = report.status.clone();
+    (plan.step, report)
+}
+
+fn ready_reason(observed: &mut Observed) -> ConditionReason {
+    reconcile(observed);
+    observed.status.conditions.iter().find(|condition| condition.kind == ConditionType::Ready).unwrap().reason
+}
+
+#[test]
+fn auth_is_enabled_last_and_only_managed_objects_are_removed() {
+    let spec = parse(APP).unwrap();
+    assert_eq!(
+        changes(Some(&spec), &Store::default()),
+        "add role app, grant Read on a to role app, add user root, grant role root to user root, add user app, \
+         grant role app to user app, enable authentication"
+    );
+    assert_eq!(changes(Some(&spec), &synced()), "");
+    assert_eq!(changes(Some(&AuthSpec::default()), &synced()), "delete user app, delete role app");
+    assert_eq!(changes(None, &synced()), "disable authentication, delete user app, delete role app");
+    assert_eq!(diff(None, None, &synced()), []);
+}
+
+#[test]
+fn a_user_is_recreated_only_to_change_its_method() {
+    use AuthMethod::{Certificate, Password};
+    let recreate = "delete user app, add user app, grant role app to user app";
+    for (name, method, login, expected) in [
+        ("app", Password, Login::WrongPassword, "set the password of user app"),
+        ("app", Password, Login::Skipped, ""),
+        ("app", Password, Login::Passwordless, recreate),
+        ("app", Certificate, Login::WrongPassword, recreate),
+        ("app", Certificate, Login::Passwordless, ""),
+        (ROOT, Password, Login::Passwordless, ""),
+    ] {
+        let (mut spec, mut store) = (parse(APP).unwrap(), synced());
+        spec.users[0].authentication = method;
+        store.users.get_mut(name).unwrap().login = login;
+        assert_eq!(changes(Some(&spec), &store), expected, "{name} {method:?} {login:?}");
+    }
+}
+
+#[test]
+fn permissions_are_merged_and_granted_before_others_are_revoked() {
+    let grant =
+        |key, end, access| Change::GrantPermission { role: "app".into(), range: range(key, end), access };
+    let revoke = |key, end| Change::RevokePermission { role: "app".into(), range: range(key, end) };
+    let update = |permissions: &str, store: &Store| {
+        diff(Some(&parse(&APP.replace("{access: Read, prefix: a}", permissions)).unwrap()), None, store)
+    };
+    let mut store = synced();
+    assert_eq!(
+        update("{access: Read, prefix: ''}", &store),
+        [grant("\0", "\0", KeyAccess::Read), revoke("a", "b")]
+    );
+    assert_eq!(
+        update("{access: Read, prefix: a}, {access: Write, key: a, rangeEnd: b}", &store),
+        [grant("a", "b", KeyAccess::ReadWrite)]
+    );
+    store.roles.get_mut("app").unwrap().push((range("a", ""), KeyAccess::ReadWrite));
+    assert_eq!(
+        update("{access: Read, prefix: a}, {access: Read, key: a}", &store),
+        [revoke("a", ""), grant("a", "", KeyAccess::Read)]
+    );
+}
+
+#[test]
+fn ready_waits_for_auth_and_auth_waits_for_every_member() {
+    let mut observed = cluster();
+    assert_eq!(ready_reason(&mut observed), StaleView);
+    observed.auth.enabled = Some(false);
+    let lagging = observed.auth.accepted_by.pop_last().unwrap();
+    assert_eq!(ready_reason(&mut observed), AuthPending);
+    assert!(!may_sync(&observed) && observed.status.auth.is_none());
+
+    observed.auth.accepted_by.insert(lagging);
+    assert_eq!(ready_reason(&mut observed), AuthPending);
+    assert_eq!(observed.status.auth, Some(AuthStatus { enabled: false, ..managed() }));
+
+    let pending = observed.status.clone();
+    (observed.auth.enabled, observed.auth.store) = (Some(true), Some(synced()));
+    assert_eq!(reconcile(&mut observed).1.warnings(&pending)[0].reason, "AuthWithoutTLS");
+    assert_eq!(ready_reason(&mut observed), AsSpecified);
+
+    // A restarted operator has not read the store yet.
+    let ready = observed.status.clone();
+    observed.auth.store = None;
+    assert_eq!(reconcile(&mut observed).1.warnings(&ready), []);
+    assert_eq!(observed.status.conditions, ready.conditions);
+    observed.auth.enabled = Some(false);
+    assert_eq!(ready_reason(&mut observed), AuthPending);
+}
+
+#[test]
+fn members_keep_the_credential_until_auth_is_disabled() {
+    let mut observed = cluster();
+    (observed.status.auth, observed.auth.enabled) = (Some(managed()), Some(true));
+    observed.spec.auth = Some(AuthSpec::default());
+    assert_eq!(obsolete_secrets(&observed), ["db-user-app"]);
+    assert_eq!(status(&observed), Some(managed()));
+
+    (observed.spec.auth, observed.auth.store) = (None, Some(synced()));
+    assert_eq!(ready_reason(&mut observed), AuthPending);
+    assert!(members_need_credentials(&observed) && obsolete_secrets(&observed).is_empty());
+    (observed.auth.enabled, observed.auth.store) = (Some(false), Some(Store::default()));
+    assert_eq!(reconcile(&mut observed).1.status.auth, None);
+    assert!(!members_need_credentials(&observed) && uses_credentials(&observed));
+}
+
+#[test]
+fn no_member_restarts_for_a_secret_that_cannot_be_created() {
+    let mut observed = look(&[]);
+    observed.spec.auth = Some(AuthSpec::default());
+    observed.auth.credential_error = Some("forbidden".to_owned());
+    assert_eq!(reconcile(&mut observed).0, Step::Nothing);
+    assert_eq!(ready_reason(&mut observed), AuthFailed);
+}
+
+#[test]
+fn a_rejected_credential_allows_only_restarts() {
+    let mut observed = cluster();
+    reconcile(&mut observed);
+    observed.auth.rejected_by = std::mem::take(&mut observed.auth.accepted_by);
+    observed.answers = look(&[0, 1, 2]).answers;
+    observed.spec.snapshot_count += 1;
+    observed.spec.recovery.treat_as_lost = vec!["db-0".to_owned(), "db-1".to_owned()];
+    for _ in 0..3 {
+        observed.now += jiff::SignedDuration::from_hours(1);
+        assert_eq!(reconcile(&mut observed).0, Step::Nothing);
+        assert_eq!(ready_reason(&mut observed), CredentialRejected);
+    }
+    assert_eq!(observed.status.recovery.as_ref().and_then(|recovery| recovery.since.as_ref()), None);
+    observed.processes.pop_last();
+    assert!(matches!(reconcile(&mut observed).0, Step::Start(launch) if !launch.hold));
+}
+
+#[test]
+fn invalid_declarations_are_rejected() {
+    parse("{users: [{name: 'Legacy:user', roles: [root], passwordSecretRef: {name: a}}]}").unwrap();
+    for (auth, expected) in [
+        ("{users: [{name: root}]}", "rootPasswordSecretRef"),
+        ("{roles: [{name: root}]}", "built in"),
+        ("{users: [{name: a}, {name: b}, {name: b}]}", "users lists b more than once"),
+        ("{roles: [{name: a}, {name: a}]}", "roles lists a more than once"),
+        ("{users: [{name: a}, {name: b, roles: [root, typo]}]}", "unknown role typo"),
+        ("{users: [{name: ../a}]}", "../a, which becomes part of a Secret name"),
+        ("{users: [{name: a-tls}]}", "a-tls, which becomes part of a Secret name"),
+        ("{rootPasswordSecretRef: {name: ../a}}", "the Secret ../a"),
+        ("{users: [{name: a, authentication: Certificate}]}", "user a: set spec.tls"),
+        (
+            "{users: [{name: a, authentication: Certificate, passwordSecretRef: {name: a}}]}",
+            "a passwordSecretRef",
+        ),
+        ("{roles: [{name: a, permissions: [{access: Read}]}]}", "set exactly one"),
+        ("{roles: [{name: a, permissions: [{access: Read, key: b, rangeEnd: a}]}]}", "rangeEnd a"),
+    ] {
+        let error = parse(auth).unwrap_err().to_string();
+        assert!(error.contains(expected), "{auth}: {error}");
+    }
+}

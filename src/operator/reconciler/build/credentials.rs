@@ -1,0 +1,24 @@
+//! Gives a member's Pod the hashes of the service credentials. The tokens themselves are never mounted.
+
+use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, Pod};
+use kvorum_planner::auth::{CREDENTIALS_VARIABLE, HASHES_KEY, credentials_secret_name};
+
+use super::secret_volume;
+use crate::step::Launch;
+
+pub(super) fn mount_hashes(pod: &mut Pod, launch: &Launch) {
+    let Some(spec) = pod.spec.as_mut().filter(|_| launch.settings.has_credentials()) else { return };
+    let (mut volume, mount) =
+        secret_volume("kvorum-credentials", &credentials_secret_name(launch.member.cluster()));
+    let hashes =
+        KeyToPath { key: HASHES_KEY.to_owned(), path: HASHES_KEY.to_owned(), ..KeyToPath::default() };
+    volume.secret.get_or_insert_default().items = Some(vec![hashes]);
+    spec.volumes.get_or_insert_default().push(volume);
+    let member = &mut spec.containers[0];
+    member.env.get_or_insert_default().push(EnvVar {
+        name: CREDENTIALS_VARIABLE.to_owned(),
+        value: Some(format!("{}/{HASHES_KEY}", mount.mount_path)),
+        value_from: None,
+    });
+    member.volume_mounts.get_or_insert_default().push(mount);
+}
