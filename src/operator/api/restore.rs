@@ -1,0 +1,278 @@
+//! The sources of a new cluster's data: `spec.bootstrap.restore`, `spec.bootstrap.migrate` and their status.
+
+#![expect(unreachable_pub, reason = "the schema derive repeats each type inside a function")]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{BackupStore, Bootstrap, ConditionReason};
+
+/// A DNS subdomain.
+const NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+
+/// The backup to restore. Exactly one of `backup`, `schedule`, `store` and `directory` is set.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("[has(self.backup), has(self.schedule), has(self.store), has(self.directory)].filter(set, set).size() == 1")
+    .message("spec.bootstrap.restore must set exactly one of backup, schedule, store and directory"),
+    validation = Rule::new("[has(self.backup), has(self.backupId), has(self.snapshot), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1")
+    .message(Message::Expression("'spec.bootstrap.restore sets' + (has(self.backup) ? ' backup' : '') + (has(self.backupId) ? ' backupId' : '') + (has(self.snapshot) ? ' snapshot' : '') + (has(self.toRevision) ? ' toRevision' : '') + (has(self.toTime) ? ' toTime' : '') + ': each selects the state to restore; keep one'".into())),
+    validation = Rule::new("has(self.snapshot) || !has(self.skipHashCheck) || !self.skipHashCheck")
+    .message("spec.bootstrap.restore.skipHashCheck is true: it applies only to a snapshot; remove it"))]
+pub struct RestoreBootstrap {
+    /// KvorumBackup to restore. The restore waits until it has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<SourceReference>,
+
+    /// KvorumBackupSchedule whose store to restore from. Restores the latest recoverable state by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<SourceReference>,
+
+    /// Bucket or PVC to restore from. It needs no backup resource, and is only read. Restores the latest
+    /// recoverable state by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<BackupStore>,
+
+    /// Absolute path of a backup store on this machine. Only for `kvorum-operator local`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    #[x_kube(validation = Rule::new("self.startsWith('/')")
+        .message(Message::Expression("'spec.bootstrap.restore.directory is ' + self + ': must be an absolute path'".into())))]
+    pub directory: Option<String>,
+
+    /// ID of the full backup to restore, as `kvorumctl backup list` shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub backup_id: Option<String>,
+
+    /// Path of an etcd snapshot relative to the store, such as `etcd/snapshot.db`. Use it for files that
+    /// `etcdctl snapshot save` or another tool wrote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    #[x_kube(validation = Rule::new("!self.matches('(^|/)[.]{0,2}(/|$)')")
+        .message(Message::Expression("'spec.bootstrap.restore.snapshot is ' + self + ': must be a path inside the store, such as etcd/snapshot.db'".into())))]
+    pub snapshot: Option<String>,
+
+    /// Last revision to restore. It must be inside the store's recoverable window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 9_007_199_254_740_991_i64))]
+    pub to_revision: Option<i64>,
+
+    /// Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the
+    /// store's recoverable window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), extend("format" = "date-time"))]
+    pub to_time: Option<String>,
+
+    /// Number of revisions to skip beyond the highest one in the store. History is then compacted, so that
+    /// watchers list again. 0 keeps the revision and the history. Defaults to 1000000000.
+    #[serde(default = "default_bump_revision")]
+    #[schemars(range(min = 0, max = 1_000_000_000_000_i64))]
+    pub bump_revision: i64,
+
+    /// Accepts a `snapshot` without a checksum, such as a copy of etcd's `member/snap/db`. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_hash_check: bool,
+}
+
+/// A resource in the cluster's namespace.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+pub struct SourceReference {
+    /// Name of the resource.
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub name: String,
+}
+
+/// The etcd cluster to migrate from. It is never written to.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.tls) || self.endpoints.all(endpoint, endpoint.startsWith('https:'))")
+    .message("spec.bootstrap.migrate.tls is set, but an endpoint uses http; use https or remove tls"))]
+pub struct MigrateBootstrap {
+    /// Client URLs of the source, such as `https://etcd-0.etcd:2379`.
+    #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 300)))]
+    #[x_kube(validation = Rule::new("self.all(endpoint, endpoint.matches('^https?://[^/?#@, ]+:[0-9]+$'))")
+        .message("spec.bootstrap.migrate.endpoints: each must be http[s]://HOST:PORT, without credentials or a path"))]
+    pub endpoints: Vec<String>,
+
+    /// Certificates for `https` endpoints.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<SourceTls>,
+
+    /// Secret with the `username` and `password` of a source user that has the `root` role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub credentials_secret: Option<String>,
+
+    /// Requests the promotion. Stop the source's writers, then copy `status.migration.promotionToken` here.
+    /// A token allows one attempt, so a refused promotion never succeeds later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub promotion_token: Option<String>,
+}
+
+/// TLS settings for the source of a migration.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct SourceTls {
+    /// Secret whose `ca.crt` verifies the source. Defaults to the public root certificates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub ca_secret: Option<String>,
+
+    /// Secret with a client certificate in `tls.crt` and `tls.key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub cert_secret: Option<String>,
+
+    /// Name to verify in the source's certificate. Defaults to the endpoint's host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub server_name: Option<String>,
+}
+
+/// Progress of a restore or migration.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ImportStatus {
+    /// Current stage. `Failed` is retried. Only a migration uses `Following` and `Promoting`.
+    pub phase: ImportPhase,
+
+    /// Source of the latest attempt. Absent if the volumes already held the data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub source: Option<String>,
+
+    /// Last imported revision, before any bump.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
+
+    /// Number of consecutive retries with the current source.
+    #[serde(default)]
+    pub retries: i32,
+
+    /// Why the last attempt failed. Cleared on success and when the source changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<ImportFailure>,
+
+    /// When the first attempt started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<Time>,
+
+    /// When the operator first saw the import completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion_time: Option<Time>,
+}
+
+/// Stage of a restore or migration.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ImportPhase {
+    #[default]
+    Pending,
+    Loading,
+    Following,
+    Promoting,
+    Failed,
+    Completed,
+}
+
+/// A failed attempt to import data.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub struct ImportFailure {
+    /// Machine-readable reason in CamelCase.
+    #[schemars(with = "String", length(max = 1024))]
+    pub reason: ConditionReason,
+
+    /// Human-readable explanation.
+    #[schemars(length(max = 1024))]
+    pub message: String,
+}
+
+/// Progress of a migration.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct MigrationStatus {
+    #[serde(flatten)]
+    pub import: ImportStatus,
+
+    /// Endpoints that the data comes from. Replacing all of them in the spec restarts the migration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 300)))]
+    pub source_endpoints: Vec<String>,
+
+    /// Latest revision of the source. Absent while it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_revision: Option<i64>,
+
+    /// Number of source revisions that are not imported yet. Absent while it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_revisions: Option<i64>,
+
+    /// When the revisions and the lag last changed. They are updated at most every 5 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress_time: Option<Time>,
+
+    /// Single-use value for `spec.bootstrap.migrate.promotionToken`. Set once the cluster follows the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub promotion_token: Option<String>,
+
+    /// The most recent promotion request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_promotion: Option<PromotionStatus>,
+}
+
+/// The outcome of one promotion request.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct PromotionStatus {
+    /// Token of the request.
+    #[schemars(length(max = 64))]
+    pub token: String,
+
+    /// After `Refused` or `Interrupted`, the cluster stays read-only until you make a new request.
+    pub result: PromotionResult,
+
+    /// Human-readable explanation.
+    #[schemars(length(max = 1024))]
+    pub message: String,
+}
+
+/// State of a promotion request.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PromotionResult {
+    Running,
+    Succeeded,
+    Refused,
+    Interrupted,
+}
+
+impl Bootstrap {
+    /// Returns whether the cluster gets its data from a restore or a migration.
+    pub fn imports_data(&self) -> bool {
+        self.restore.is_some() || self.migrate.is_some()
+    }
+}
+
+fn default_bump_revision() -> i64 {
+    1_000_000_000
+}
+
+impl Default for RestoreBootstrap {
+    fn default() -> Self {
+        Self {
+            backup: None,
+            schedule: None,
+            store: None,
+            directory: None,
+            backup_id: None,
+            snapshot: None,
+            to_revision: None,
+            to_time: None,
+            bump_revision: default_bump_revision(),
+            skip_hash_check: false,
+        }
+    }
+}

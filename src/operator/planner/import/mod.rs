@@ -1,0 +1,254 @@
+//! Decides how a new cluster gets its data from `spec.bootstrap.restore` or `spec.bootstrap.migrate`.
+//!
+//! The members bootstrap in standby, and a `kvorumctl` job imports the data through their Raft log. [`decide`]
+//! starts and stops those jobs. It runs beside the planner, which keeps repairing the members meanwhile.
+//!
+//! Only the members' replicated standby phase says whether the import is complete. A job's result or a lost
+//! status can therefore neither repeat an import nor make an empty cluster ready.
+
+mod command;
+mod promotion;
+mod supervise;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::{
+    ConditionReason, ImportFailure, ImportPhase, ImportStatus, KvorumClusterSpec, MigrationStatus,
+    PromotionResult,
+};
+use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus as FollowerStatus};
+
+pub use self::command::{JobKind, JobRequest};
+pub use self::supervise::{failure, transfer_failure};
+use crate::observed::Observed;
+
+/// Limits the status writes that a busy migration source causes.
+const PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+
+/// What the reconciler observed of the import.
+#[derive(Clone, Debug, Default)]
+pub struct ImportView {
+    /// `None` if the jobs could not be read.
+    pub jobs: Option<Jobs>,
+    /// A linearizable read made after `jobs` was read. `None` if the leader did not respond.
+    pub standby: Option<Standby>,
+    /// The status of the running [`JobKind::Follow`] job.
+    pub follower: Option<FollowerStatus>,
+    /// Why `jobs` or `standby` could not be read.
+    pub read_error: Option<String>,
+    /// Why the last attempt to start each job failed.
+    pub start_failures: BTreeMap<JobKind, ImportFailure>,
+}
+
+pub type Jobs = BTreeMap<JobKind, Job>;
+
+/// The members' replicated import state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Standby {
+    pub phase: StandbyPhase,
+    pub revision: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StandbyPhase {
+    Empty,
+    Loading,
+    Following,
+    Promoted,
+    /// The members run on adopted volumes whose data was not imported.
+    OwnData,
+}
+
+/// A Pod or child process that runs `kvorumctl` once.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Job {
+    /// The [`JobRequest::key`] that it was started with.
+    pub key: String,
+    pub state: JobState,
+    /// When it finished, or else when it was created.
+    pub since: Timestamp,
+    /// The address of its status endpoint.
+    pub address: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum JobState {
+    Starting,
+    /// It cannot start until the cause is fixed.
+    Stuck(ImportFailure),
+    Running,
+    Stopping,
+    Succeeded,
+    Failed(ImportFailure),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    Start(JobRequest),
+    /// Stops the job if it runs, and removes it.
+    Remove(JobKind),
+}
+
+/// The status to publish, and the actions to perform once it is published.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision {
+    /// A restore uses only `status.import`.
+    pub status: MigrationStatus,
+    /// The reason and message of the DataImported condition.
+    pub reason: ConditionReason,
+    pub message: String,
+    pub actions: Vec<Action>,
+}
+
+impl Decision {
+    fn set(&mut self, phase: ImportPhase, reason: ConditionReason, message: impl Into<String>) {
+        (self.status.import.phase, self.reason, self.message) = (phase, reason, message.into());
+    }
+}
+
+impl Observed {
+    /// Returns whether the members may still refuse writes because a restore or migration is incomplete.
+    #[doc(hidden)]
+    pub fn awaits_import(&self) -> bool {
+        self.spec.bootstrap.imports_data()
+            && !matches!(standby_phase(self), Some(StandbyPhase::Promoted | StandbyPhase::OwnData))
+    }
+}
+
+/// Returns the jobs that a cluster with this spec can have.
+pub fn job_kinds(spec: &KvorumClusterSpec) -> &'static [JobKind] {
+    match (&spec.bootstrap.restore, &spec.bootstrap.migrate) {
+        (Some(_), _) => &[JobKind::Restore],
+        (None, Some(_)) => &[JobKind::Follow, JobKind::Promote],
+        (None, None) => &[],
+    }
+}
+
+/// Returns `None` if the cluster imports no data.
+pub fn decide(observed: &Observed) -> Option<Decision> {
+    let kind = *job_kinds(&observed.spec).first()?;
+    let mut decision = Decision {
+        status: previous_status(observed),
+        reason: ConditionReason::ImportPending,
+        message: String::new(),
+        actions: Vec::new(),
+    };
+    record_progress(observed, &mut decision.status);
+    match standby_phase(observed) {
+        Some(StandbyPhase::Promoted) => complete(observed, &mut decision),
+        Some(StandbyPhase::OwnData) => keep_own_data(&mut decision),
+        _ => {
+            decision.status.import.completion_time = None;
+            supervise::supervise(observed, kind, &mut decision);
+            promotion::decide(observed, &mut decision);
+        }
+    }
+    if !observed.awaits_import() || observed.deleting || observed.spec.hibernate {
+        let jobs = observed.import.jobs.iter().flatten().filter(|(_, job)| job.state != JobState::Stopping);
+        decision.actions = jobs.map(|(kind, _)| Action::Remove(*kind)).collect();
+    }
+    if observed.spec.paused && !observed.deleting {
+        decision.actions.clear();
+    }
+    Some(decision)
+}
+
+/// Returns the last status, unless it describes another cluster, such as one that lost all its volumes.
+fn previous_status(observed: &Observed) -> MigrationStatus {
+    let status = &observed.status;
+    let restore = || status.restore.clone().map(|import| MigrationStatus { import, ..Default::default() });
+    let is_same = observed.cluster_id().is_some_and(|id| status.cluster_id == Some(id.to_string()));
+    status.migration.clone().or_else(restore).filter(|_| is_same).unwrap_or_default()
+}
+
+/// Returns the members' phase. If they do not respond, a final phase is taken from the last status.
+fn standby_phase(observed: &Observed) -> Option<StandbyPhase> {
+    observed.import.standby.as_ref().map(|standby| standby.phase).or_else(|| {
+        let ImportStatus { phase, last_failure, .. } = previous_status(observed).import;
+        match (phase, last_failure.map(|failure| failure.reason)) {
+            (ImportPhase::Completed, _) => Some(StandbyPhase::Promoted),
+            (_, Some(ConditionReason::ExistingDataKept)) => Some(StandbyPhase::OwnData),
+            _ => None,
+        }
+    })
+}
+
+/// Returns why no job may start now.
+fn blocker(observed: &Observed) -> Option<&'static str> {
+    let blockers = [
+        (observed.deleting, "the cluster is being deleted"),
+        (observed.spec.paused, "spec.paused is set"),
+        (observed.spec.hibernate, "spec.hibernate is set"),
+        (observed.list().is_none(), "the members have no quorum"),
+        (observed.client_endpoint_ready == Some(false), "the client Service has no ready endpoint"),
+    ];
+    blockers.into_iter().find_map(|(applies, cause)| applies.then_some(cause))
+}
+
+fn record_progress(observed: &Observed, status: &mut MigrationStatus) {
+    let follower = observed.import.follower.as_ref().filter(|_| observed.awaits_import());
+    let follower = follower.filter(|follower| follower.phase == MigrationPhase::Following);
+    let lag = follower.and_then(|follower| follower.lag_revisions);
+    let source_revision = follower.and_then(|follower| follower.source_revision).filter(|_| lag.is_some());
+    let mut revision = status.import.revision;
+    if let Some(standby) = &observed.import.standby {
+        revision = match standby.phase {
+            StandbyPhase::Promoted => Some(standby.revision),
+            StandbyPhase::Following if observed.spec.bootstrap.migrate.is_some() => {
+                Some(follower.map_or(standby.revision, |follower| follower.revision))
+            }
+            _ => None,
+        };
+    }
+    let is_recent = |time: &Time| observed.now.duration_since(time.0).abs() < PROGRESS_INTERVAL;
+    let is_throttled = lag.is_some()
+        && status.lag_revisions.is_some()
+        && status.progress_time.as_ref().is_some_and(is_recent);
+    let progress = (revision, source_revision, lag);
+    if !is_throttled && progress != (status.import.revision, status.source_revision, status.lag_revisions) {
+        (status.import.revision, status.source_revision, status.lag_revisions) = progress;
+        status.progress_time = Some(Time(observed.now));
+    }
+}
+
+fn complete(observed: &Observed, decision: &mut Decision) {
+    let status = &mut decision.status;
+    status.promotion_token = None;
+    status.import.last_failure = None;
+    status.import.completion_time.get_or_insert(Time(observed.now));
+    if let Some(last) = status.last_promotion.as_mut().filter(|last| last.result == PromotionResult::Running)
+    {
+        (last.result, last.message) = (PromotionResult::Succeeded, "the cluster is writable".to_owned());
+    }
+    let revision = status.import.revision.unwrap_or_default();
+    let (reason, message) = match &status.import.source {
+        Some(source) => {
+            (ConditionReason::ImportCompleted, format!("imported revision {revision} from {source}"))
+        }
+        None => (
+            ConditionReason::ExistingDataKept,
+            format!(
+                "the volumes hold an earlier import of revision {revision}, so nothing was imported; to \
+                 import again, create a cluster with another name"
+            ),
+        ),
+    };
+    decision.set(ImportPhase::Completed, reason, message);
+}
+
+fn keep_own_data(decision: &mut Decision) {
+    let message = "nothing was imported, because the cluster adopted the volumes of an earlier cluster with \
+         this name and serves their data; create a cluster with another name to import, or recreate this one \
+         without restore and migrate to keep that data";
+    decision.status.import.last_failure = Some(failure(ConditionReason::ExistingDataKept, message));
+    decision.set(ImportPhase::Failed, ConditionReason::ExistingDataKept, message);
+}
+
+/// Returns a short hash that is stable across releases.
+fn fingerprint(value: &serde_json::Value) -> String {
+    format!("{:08x}", crc32c::crc32c(value.to_string().as_bytes()))
+}

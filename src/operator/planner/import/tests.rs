@@ -1,0 +1,297 @@
+//! Steps through imports one reconcile at a time.
+
+use kvorum_api::ConditionReason::*;
+use kvorum_api::ConditionStatus::{False, True};
+use kvorum_api::{ConditionStatus, ConditionType, Phase};
+use kvorum_core::transfer::FailureReason;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::report::tests::look;
+use crate::report::{Outcome, report};
+use crate::validate::{document, validate};
+
+fn cluster(bootstrap: Value, phase: StandbyPhase) -> Observed {
+    let mut observed = look(&[]);
+    observed.spec.bootstrap = serde_json::from_value(bootstrap).unwrap();
+    observed.import.jobs = Some(Jobs::new());
+    set_phase(&mut observed, phase);
+    observed
+}
+
+fn restoring(phase: StandbyPhase) -> Observed {
+    cluster(json!({ "restore": { "store": { "url": "s3://backups/db" } } }), phase)
+}
+
+fn following() -> Observed {
+    let mut observed =
+        cluster(json!({ "migrate": { "endpoints": ["http://etcd:2379"] } }), StandbyPhase::Empty);
+    reconcile(&mut observed);
+    assert_eq!(migration(&observed).promotion_token, None);
+    set_phase(&mut observed, StandbyPhase::Following);
+    set_lag(&mut observed, 0);
+    reconcile(&mut observed);
+    observed
+}
+
+fn set_phase(observed: &mut Observed, phase: StandbyPhase) {
+    observed.import.standby = Some(Standby { phase, revision: 40 });
+}
+
+fn set_lag(observed: &mut Observed, lag: i64) {
+    observed.import.follower = Some(FollowerStatus {
+        phase: MigrationPhase::Following,
+        revision: 40,
+        source_revision: Some(40 + lag),
+        lag_revisions: Some(lag),
+        ..Default::default()
+    });
+}
+
+fn set_state(observed: &mut Observed, kind: JobKind, state: JobState) {
+    let job = observed.import.jobs.as_mut().unwrap().get_mut(&kind).unwrap();
+    (job.state, job.since) = (state, observed.now);
+}
+
+/// Publishes the status, performs the actions and advances the time by one second.
+fn reconcile(observed: &mut Observed) -> Vec<Action> {
+    let validated = validate(observed).unwrap();
+    let plan = crate::plan(&validated, observed, &[]);
+    let actions = decide(observed).unwrap().actions;
+    let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false };
+    observed.status = report(observed, outcome).status;
+    for action in actions.clone() {
+        let jobs = observed.import.jobs.as_mut().unwrap();
+        match action {
+            Action::Start(JobRequest { kind, key, .. }) => {
+                let job = Job { key, state: JobState::Running, since: observed.now, address: None };
+                assert_eq!(jobs.insert(kind, job), None);
+            }
+            Action::Remove(kind) => assert!(jobs.remove(&kind).is_some()),
+        }
+    }
+    observed.now += SignedDuration::from_secs(1);
+    actions
+}
+
+#[track_caller]
+fn started(observed: &mut Observed) -> String {
+    match &reconcile(observed)[..] {
+        [Action::Start(request)] => request.args.join(" "),
+        actions => panic!("expected one start: {actions:?}"),
+    }
+}
+
+#[track_caller]
+fn assert_idle(observed: &mut Observed) {
+    for _ in 0..3 {
+        assert_eq!(reconcile(observed), []);
+    }
+}
+
+fn condition(observed: &Observed, kind: ConditionType) -> (ConditionStatus, ConditionReason) {
+    let condition = observed.status.conditions.iter().find(|condition| condition.kind == kind).unwrap();
+    (condition.status, condition.reason)
+}
+
+fn migration(observed: &Observed) -> MigrationStatus {
+    observed.status.migration.clone().unwrap()
+}
+
+fn result(observed: &Observed) -> PromotionResult {
+    migration(observed).last_promotion.unwrap().result
+}
+
+fn request_promotion(observed: &mut Observed) {
+    let token = migration(observed).promotion_token.unwrap();
+    observed.spec.bootstrap.migrate.as_mut().unwrap().promotion_token = Some(token);
+}
+
+#[test]
+fn only_the_members_complete_a_restore() {
+    let observed = &mut restoring(StandbyPhase::Empty);
+    assert_eq!(started(observed), "backup restore --bump-revision=1000000000");
+    assert_idle(observed);
+    assert_eq!(condition(observed, ConditionType::Ready), (False, LoadingData));
+    assert_eq!(condition(observed, ConditionType::Available), (False, LoadingData));
+    assert_eq!(condition(observed, ConditionType::QuorumLost), (False, QuorumHealthy));
+    assert_eq!(observed.status.phase, Some(Phase::Restoring));
+    set_state(observed, JobKind::Restore, JobState::Succeeded);
+    assert_idle(observed);
+    assert_eq!(condition(observed, ConditionType::Ready), (False, ImportPending));
+
+    set_phase(observed, StandbyPhase::Promoted);
+    assert_eq!(reconcile(observed), [Action::Remove(JobKind::Restore)]);
+    assert_eq!(condition(observed, ConditionType::DataImported), (True, ImportCompleted));
+    assert_eq!(condition(observed, ConditionType::Ready), (True, AsSpecified));
+    let status = observed.status.restore.clone();
+    assert_eq!(status.clone().unwrap().source.unwrap(), "s3://backups/db");
+    observed.import.standby = None;
+    observed.spec.bootstrap.restore.as_mut().unwrap().to_revision = Some(3);
+    assert_idle(observed);
+    assert_eq!(observed.status.restore, status);
+}
+
+#[test]
+fn adopted_volumes_are_never_overwritten() {
+    for (phase, imported) in [(StandbyPhase::Promoted, True), (StandbyPhase::OwnData, False)] {
+        let observed = &mut restoring(phase);
+        assert_idle(observed);
+        observed.import.standby = None;
+        assert_idle(observed);
+        assert_eq!(condition(observed, ConditionType::DataImported), (imported, ExistingDataKept));
+        assert_eq!(condition(observed, ConditionType::Ready).0, imported);
+        assert_eq!(condition(observed, ConditionType::Available).0, True);
+    }
+}
+
+#[test]
+fn nothing_starts_while_the_state_is_unknown_or_the_operator_is_paused() {
+    let changes: [fn(&mut Observed); 5] = [
+        |observed| observed.import.standby = None,
+        |observed| observed.import.jobs = None,
+        |observed| observed.answers = look(&[1, 2]).answers,
+        |observed| observed.spec.paused = true,
+        |observed| observed.spec.hibernate = true,
+    ];
+    for change in changes {
+        let observed = &mut restoring(StandbyPhase::Empty);
+        change(observed);
+        assert_idle(observed);
+        assert_eq!(condition(observed, ConditionType::Available).0, False);
+        assert_eq!(condition(observed, ConditionType::Ready).0, False);
+    }
+}
+
+#[test]
+fn a_failed_restore_backs_off_until_the_source_is_edited() {
+    let observed = &mut restoring(StandbyPhase::Empty);
+    let failed = JobState::Failed(transfer_failure(FailureReason::BackupCorrupt, "truncated"));
+    started(observed);
+    for backoff in [5, 10, 20] {
+        set_state(observed, JobKind::Restore, failed.clone());
+        assert_eq!((0..30).position(|_| !reconcile(observed).is_empty()), Some(backoff));
+        started(observed);
+        assert_eq!(condition(observed, ConditionType::Degraded), (True, SourceCorrupt));
+        assert_eq!(condition(observed, ConditionType::Ready), (False, SourceCorrupt));
+    }
+    set_state(observed, JobKind::Restore, failed);
+    observed.spec.bootstrap.restore.as_mut().unwrap().backup_id = Some("older".to_owned());
+    assert_eq!(reconcile(observed), [Action::Remove(JobKind::Restore)]);
+    assert!(started(observed).contains("--backup=older"));
+    assert_eq!(condition(observed, ConditionType::Degraded).0, False);
+}
+
+#[test]
+fn lag_is_throttled_but_never_stale() {
+    let observed = &mut following();
+    set_lag(observed, 9);
+    let lags = [(); 5].map(|()| {
+        reconcile(observed);
+        migration(observed).lag_revisions
+    });
+    assert_eq!(lags, [0, 0, 0, 0, 9].map(Some));
+    observed.import.follower = None;
+    reconcile(observed);
+    assert_eq!(migration(observed).lag_revisions, None);
+}
+
+#[test]
+fn only_entirely_new_endpoints_discard_the_copy() {
+    for (endpoints, restarts) in
+        [(&["http://etcd:2379", "http://b:2379"][..], false), (&["http://b:2379"], true)]
+    {
+        let observed = &mut following();
+        observed.spec.bootstrap.migrate.as_mut().unwrap().endpoints =
+            endpoints.iter().map(ToString::to_string).collect();
+        assert_eq!(reconcile(observed), [Action::Remove(JobKind::Follow)]);
+        assert_eq!(started(observed).contains("--restart"), restarts);
+    }
+}
+
+#[test]
+fn a_refused_promotion_needs_a_new_token() {
+    let observed = &mut following();
+    request_promotion(observed);
+    assert!(started(observed).starts_with("migrate promote --source-endpoints=http://etcd:2379"));
+    let refusal = transfer_failure(FailureReason::PromotionRefused, "key a was written");
+    set_state(observed, JobKind::Promote, JobState::Failed(refusal));
+    assert_eq!(reconcile(observed), [Action::Remove(JobKind::Promote)]);
+    assert_idle(observed);
+    assert_eq!(condition(observed, ConditionType::Ready), (False, PromotionRefused));
+    observed.status = Default::default();
+    assert_idle(observed);
+    assert_eq!(result(observed), PromotionResult::Refused);
+
+    request_promotion(observed);
+    started(observed);
+    observed.status = Default::default();
+    assert_idle(observed);
+    assert_eq!(result(observed), PromotionResult::Running);
+    set_phase(observed, StandbyPhase::Promoted);
+    assert_eq!(reconcile(observed), [JobKind::Follow, JobKind::Promote].map(Action::Remove));
+    assert_eq!(result(observed), PromotionResult::Succeeded);
+}
+
+#[test]
+fn a_request_that_cannot_run_now_is_not_queued() {
+    let observed = &mut following();
+    observed.spec.paused = true;
+    request_promotion(observed);
+    assert_idle(observed);
+    observed.spec.paused = false;
+    assert_idle(observed);
+    assert_eq!(result(observed), PromotionResult::Refused);
+}
+
+#[test]
+fn an_interrupted_promotion_is_not_repeated() {
+    let interruptions: [fn(&mut Observed); 3] = [
+        |observed| observed.import.jobs.as_mut().unwrap().retain(|kind, _| *kind != JobKind::Promote),
+        |observed| observed.spec.bootstrap.migrate.as_mut().unwrap().promotion_token = None,
+        |observed| {
+            set_state(observed, JobKind::Promote, JobState::Starting);
+            observed.now += SignedDuration::from_mins(2);
+        },
+    ];
+    for interrupt in interruptions {
+        let observed = &mut following();
+        request_promotion(observed);
+        started(observed);
+        interrupt(observed);
+        assert!(reconcile(observed).iter().all(|action| *action == Action::Remove(JobKind::Promote)));
+        assert_idle(observed);
+        assert_eq!(result(observed), PromotionResult::Interrupted);
+        assert!(migration(observed).promotion_token.is_some());
+    }
+}
+
+#[test]
+fn the_source_is_validated_and_can_only_be_edited() {
+    let parse = |bootstrap: &str, old: Option<&KvorumClusterSpec>| {
+        let head = "apiVersion: kvorum.dev/v1alpha1\nkind: KvorumCluster\nmetadata: {name: db}";
+        document(&format!("{head}\nspec: {{bootstrap: {bootstrap}}}"), old).map(|cluster| cluster.spec)
+    };
+    let (restore, migrate) = ("{restore: {backup: {name: a}}}", "{migrate: {endpoints: ['http://a:1']}}");
+    for (old, new, expected) in [
+        (None, "{srv: {own: {}}, restore: {schedule: {name: a}, toTime: '2026-01-02T03:04:05+01:00'}}", ""),
+        (Some(restore), "{static: {}, restore: {directory: /b, snapshot: a/b.db, skipHashCheck: true}}", ""),
+        (Some("{static: {}}"), restore, "restore cannot be added"),
+        (Some(restore), migrate, "migrate cannot be added"),
+        (Some(migrate), "{static: {}}", "migrate cannot be removed"),
+        (Some(restore), "{srv: {own: {}}, restore: {backup: {name: a}}}", "immutable"),
+        (None, "{restore: {}}", "exactly one of backup"),
+        (None, "{restore: {backup: {name: a}, toRevision: 4}}", "sets backup toRevision"),
+        (None, "{restore: {directory: /b, snapshot: ../a}}", "snapshot is ../a"),
+        (None, "{restore: {directory: b}}", "absolute path"),
+        (None, "{restore: {directory: /b, skipHashCheck: true}}", "only to a snapshot"),
+        (None, "{restore: {directory: /b}}, featureLevel: 0", "needs level 1"),
+        (None, "{restore: {directory: /b}, migrate: {endpoints: ['http://a:1']}}", "keep one"),
+        (None, "{migrate: {endpoints: ['http://root:secret@a:1']}}", "without credentials"),
+        (None, "{migrate: {endpoints: ['http://a:1'], tls: {}}}", "uses http"),
+    ] {
+        let old = old.map(|old| parse(old, None).unwrap());
+        let error = parse(new, old.as_ref()).err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{new}: {error}");
+    }
+}

@@ -1,0 +1,64 @@
+//! How a restore or migration shows in the conditions, the phase and the events.
+
+use kvorum_api::ConditionStatus::{False, True};
+use kvorum_api::{Condition, ConditionReason, ConditionType, ImportPhase, KvorumClusterStatus, Phase};
+
+use super::{Event, Verdict};
+use crate::import::Decision;
+use crate::observed::Observed;
+
+/// Returns the DataImported condition.
+pub(super) fn condition(import: &Decision) -> (ConditionType, Verdict) {
+    let status = if import.status.import.phase == ImportPhase::Completed { True } else { False };
+    (ConditionType::DataImported, (status, import.reason, import.message.clone()))
+}
+
+/// Overrides a condition that is healthy only as far as the members go. Their own problems take precedence.
+pub(super) fn adjust(
+    observed: &Observed,
+    import: Option<&Decision>,
+    kind: ConditionType,
+    verdict: Verdict,
+) -> Verdict {
+    let Some(import) = import.filter(|import| import.status.import.phase != ImportPhase::Completed) else {
+        return verdict;
+    };
+    let current = (import.reason, &import.message);
+    // The last failure stays during a retry, so that Degraded does not flap.
+    let problem = match &import.status.import.last_failure {
+        _ if import.status.import.phase == ImportPhase::Failed => Some(current),
+        last => last.as_ref().map(|failure| (failure.reason, &failure.message)),
+    };
+    let is_idle = verdict.1 == ConditionReason::Settled;
+    let (status, (reason, message)) = match (kind, verdict.0, problem) {
+        (ConditionType::Ready, True, _) => (False, problem.unwrap_or(current)),
+        (ConditionType::Available, True, _) if observed.awaits_import() => (False, current),
+        (ConditionType::Progressing, False, _) if is_idle && observed.awaits_import() => (True, current),
+        (ConditionType::Degraded, False, Some(problem)) => (True, problem),
+        _ => return verdict,
+    };
+    (status, reason, message.clone())
+}
+
+/// Names the import instead of `Unavailable` while the members have a quorum.
+pub(super) fn phase(observed: &Observed, phase: Phase) -> Phase {
+    if phase != Phase::Unavailable || !observed.awaits_import() || observed.list().is_none() {
+        return phase;
+    }
+    if observed.spec.bootstrap.restore.is_some() { Phase::Restoring } else { Phase::Migrating }
+}
+
+/// Returns whether the reason is a normal stage of an import.
+pub(super) fn is_progress(reason: ConditionReason) -> bool {
+    use ConditionReason::{AwaitingPromotion, ImportPending, LoadingData, Promoting};
+    matches!(reason, ImportPending | LoadingData | AwaitingPromotion | Promoting)
+}
+
+/// Returns a Warning if a requested import or promotion has just turned out not to take place.
+pub(super) fn warning(previous: &KvorumClusterStatus, status: &KvorumClusterStatus) -> Option<Event> {
+    let Condition { reason, message, .. } =
+        status.conditions.iter().find(|condition| condition.kind == ConditionType::DataImported)?;
+    let is_new = previous.conditions.iter().all(|condition| condition.message != *message);
+    (is_new && matches!(reason, ConditionReason::ExistingDataKept | ConditionReason::PromotionRefused))
+        .then(|| Event { warning: true, reason: format!("{reason:?}"), note: message.clone() })
+}

@@ -1,0 +1,146 @@
+//! Observes a restore or migration and performs the actions that [`crate::import`] decides.
+//!
+//! No error here fails a reconcile, so a bad source cannot hold up the repair of a member.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kvorum_api::ImportFailure;
+use kvorum_client::{Client, Error, Timeouts};
+use kvorum_core::transfer::STATUS_PATH;
+use kvorum_core::transfer::migration::MigrationStatus;
+use kvorum_proto::kvorumpb::{Phase, StatusRequest};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::import::{Action, ImportView, JobKind, JobState, Jobs, Standby, StandbyPhase, decide};
+use crate::members::Members;
+use crate::observed::Observed;
+use crate::platform::Platform;
+use crate::reconcile::chain;
+use crate::tenure::Tenure;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_AFTER_ACTION: Duration = Duration::from_millis(200);
+
+const FOLLOWER_TIMEOUTS: Timeouts = Timeouts { dial: Duration::from_secs(2), call: Duration::from_secs(3) };
+
+/// A reconcile waits this long for the follower, whose node may be down. A later response serves the next one.
+const FOLLOWER_WAIT: Duration = Duration::from_millis(100);
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(15);
+
+/// State that is kept between reconciles. Safety does not depend on it.
+#[derive(Default)]
+pub(crate) struct Importer {
+    start_failures: Mutex<BTreeMap<JobKind, ImportFailure>>,
+    sample: Arc<Mutex<Option<FollowerSample>>>,
+    /// The import was complete and had no jobs left, so the jobs need not be read again.
+    cleaned_up: Mutex<bool>,
+}
+
+struct FollowerSample {
+    job_created: Timestamp,
+    received: Instant,
+    status: MigrationStatus,
+}
+
+impl Importer {
+    /// Fills in `observed.import`. Call it after the members have responded.
+    pub(crate) async fn observe(&self, platform: &impl Platform, members: &Members, observed: &mut Observed) {
+        if !observed.spec.bootstrap.imports_data() {
+            return;
+        }
+        let mut view =
+            ImportView { start_failures: self.start_failures.lock().clone(), ..Default::default() };
+        let cleaned_up = *self.cleaned_up.lock();
+        if !cleaned_up {
+            match platform.import_jobs(observed).await {
+                Ok(jobs) => {
+                    view.follower = self.follower_status(&jobs).await;
+                    view.jobs = Some(jobs);
+                }
+                Err(error) => view.read_error = Some(chain(&error)),
+            }
+        }
+        if observed.list().is_some() {
+            match read_standby(members, observed).await {
+                Ok(standby) => view.standby = standby,
+                Err(error) => view.read_error = Some(format!("cannot read the standby status: {error}")),
+            }
+        }
+        let has_no_jobs = view.jobs.as_ref().map_or(cleaned_up, Jobs::is_empty);
+        observed.import = view;
+        *self.cleaned_up.lock() = has_no_jobs && !observed.awaits_import();
+    }
+
+    /// Starts and removes jobs, and returns the longest delay until the next reconcile. Call it only after the
+    /// status for `observed` is published, because that is what uses up a promotion token.
+    pub(crate) async fn act<P: Platform>(
+        &self,
+        platform: &P,
+        tenure: &Tenure,
+        observed: &Observed,
+        found: &P::Found,
+    ) -> Duration {
+        let actions = decide(observed).map(|decision| decision.actions).unwrap_or_default();
+        let is_idle = actions.is_empty() && (!observed.awaits_import() || observed.spec.hibernate);
+        let mut delay = if is_idle { Duration::MAX } else { POLL_INTERVAL };
+        for action in actions {
+            if tenure.require("run an import job").is_err() {
+                break;
+            }
+            match action {
+                Action::Start(request) => match platform.start_import_job(&request, observed, found).await {
+                    Ok(()) => {
+                        self.start_failures.lock().remove(&request.kind);
+                        delay = POLL_AFTER_ACTION;
+                    }
+                    Err(failure) => {
+                        self.start_failures.lock().insert(request.kind, failure);
+                    }
+                },
+                Action::Remove(kind) => match platform.remove_import_job(kind, observed).await {
+                    Ok(()) => delay = POLL_AFTER_ACTION,
+                    Err(error) => tracing::warn!(error = chain(&error), "failed to remove import job"),
+                },
+            }
+        }
+        delay
+    }
+
+    async fn follower_status(&self, jobs: &Jobs) -> Option<MigrationStatus> {
+        let job = jobs.get(&JobKind::Follow).filter(|job| job.state == JobState::Running)?;
+        let client =
+            Client::connect([format!("http://{}", job.address.as_ref()?)], FOLLOWER_TIMEOUTS).ok()?;
+        let (sample, job_created) = (Arc::clone(&self.sample), job.since);
+        let request = tokio::spawn(async move {
+            if let Ok(response) = client.http_get(STATUS_PATH).await
+                && response.is_success()
+                && let Ok(status) = serde_json::from_slice(&response.body)
+            {
+                *sample.lock() = Some(FollowerSample { job_created, received: Instant::now(), status });
+            }
+        });
+        let _ = timeout(FOLLOWER_WAIT, request).await;
+        let sample = self.sample.lock();
+        let sample = sample.as_ref().filter(|sample| sample.job_created == job_created)?;
+        (sample.received.elapsed() < SAMPLE_AGE_MAX).then(|| sample.status.clone())
+    }
+}
+
+/// Returns `None` for a phase of a newer release.
+async fn read_standby(members: &Members, observed: &Observed) -> Result<Option<Standby>, Error> {
+    let status = members.leader(observed)?.call(&StatusRequest {}).await?;
+    let has_keys = status.header.as_ref().is_some_and(|header| header.revision > 1);
+    let phase = match Phase::try_from(status.phase) {
+        Ok(Phase::None) if has_keys => StandbyPhase::OwnData,
+        Ok(Phase::None | Phase::Waiting) => StandbyPhase::Empty,
+        Ok(Phase::Loading) => StandbyPhase::Loading,
+        Ok(Phase::Following) => StandbyPhase::Following,
+        Ok(Phase::Promoted) => StandbyPhase::Promoted,
+        Err(_) => return Ok(None),
+    };
+    Ok(Some(Standby { phase, revision: status.revision }))
+}

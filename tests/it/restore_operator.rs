@@ -1,0 +1,243 @@
+//! `kvorum-operator local` restores a backup of real etcd, and migrates from it.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use kvorum::api::ConditionReason::{self, *};
+use kvorum::api::{ConditionStatus, ConditionType, MigrationStatus, PromotionResult};
+use kvorum::proto::etcdserverpb as pb;
+use serde_json::Value;
+use tokio::process::Command;
+
+use crate::certificates::Authority;
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::Member;
+use crate::common::tools;
+use crate::common::wait::{holds, until};
+use crate::local::{Local, SETTLES_WITHIN, is_ready, is_true, kill, lives, pid_of};
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+fn prepare_etcd(bench: &Bench) -> Member {
+    let flags = vec!["--bcrypt-cost=4".into()];
+    Cluster::prepare(bench, Plan { server: tools::etcd(), members: 1, flags, ..Plan::default() })
+        .members
+        .remove(0)
+}
+
+/// Runs kvorumctl with arguments that contain no spaces, and returns its output or its error.
+async fn ctl(endpoint: &str, arguments: &str) -> Result<String, String> {
+    let line = format!("--dial-timeout=30s --command-timeout=30s --endpoints={endpoint} {arguments}");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+    let output = command.args(line.split_whitespace()).kill_on_drop(true).output().await.unwrap();
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+async fn get_all(endpoint: &str, flags: &str) -> Value {
+    serde_json::from_str(&ctl(endpoint, &format!("{flags} get app/ --prefix -w json")).await.unwrap())
+        .unwrap()
+}
+
+async fn enable_auth(etcd: &Member) {
+    for command in ["user add root:old", "user grant-role root root", "auth enable"] {
+        ctl(&etcd.client_url, command).await.unwrap();
+    }
+}
+
+async fn wait_incomplete(local: &Local, reason: ConditionReason) {
+    local.condition_becomes(ConditionType::DataImported, ConditionStatus::False, reason).await;
+    let status = local.status().unwrap();
+    assert!(!is_ready(&status) && !is_true(&status, ConditionType::Available), "{status:?}");
+}
+
+async fn wait_migration<T>(local: &Local, what: &str, pick: impl Fn(MigrationStatus) -> Option<T>) -> T {
+    until(what, SETTLES_WITHIN, async || {
+        let status = local.status()?.migration.unwrap_or_default();
+        pick(status.clone()).ok_or_else(|| format!("{status:?}"))
+    })
+    .await
+}
+
+fn restart_without_status(local: &mut Local) {
+    local.kill_operator();
+    fs::remove_file(local.folder.join("status.json")).unwrap();
+    local.start();
+}
+
+/// Ends the job of a failed test, which would otherwise outlive the operator.
+struct JobGuard<'a>(&'a Path);
+
+impl Drop for JobGuard<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() && self.0.join("job.json").exists() {
+            kill(pid_of(self.0));
+        }
+    }
+}
+
+#[test]
+fn a_corrected_source_is_restored_once_with_tls_and_auth() {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        let mut etcd = prepare_etcd(bench);
+        etcd.start();
+        etcd.ready().await;
+        ctl(&etcd.client_url, "put app/a saved").await.unwrap();
+        enable_auth(&etcd).await;
+        let store = bench.ground().folder;
+        let directory = store.display();
+        for save in
+            [format!("backup save --store=file://{directory}"), format!("snapshot save {directory}/cut.db")]
+        {
+            ctl(&etcd.client_url, &format!("--user=root:old {save}")).await.unwrap();
+        }
+        fs::File::options().write(true).open(store.join("cut.db")).unwrap().set_len(10_000).unwrap();
+
+        let spec = |more: &str| {
+            let bootstrap =
+                format!("{{discovery: {{service: {{}}}}, restore: {{directory: {directory}, {more}}}}}");
+            format!("{{replicas: 3, tls: {{}}, auth: {{}}, bootstrap: {bootstrap}}}")
+        };
+        let mut local = Local::new(bench);
+        local.write(&spec("snapshot: cut.db"));
+        local.start();
+        wait_incomplete(&local, SourceCorrupt).await;
+        local.write(&spec("toRevision: 99"));
+        wait_incomplete(&local, TargetNotRecoverable).await;
+        local.write(&spec(""));
+        let status = local.ready().await;
+        assert_eq!(status.restore.unwrap().revision, Some(2));
+
+        let password = fs::read_to_string(local.folder.join("secrets/db-root/password")).unwrap();
+        let tls = local.folder.join("secrets/db-client-tls").display().to_string();
+        let flags =
+            format!("--cacert={tls}/ca.crt --cert={tls}/tls.crt --key={tls}/tls.key --user=root:{password}");
+        let endpoint = &status.endpoints[0];
+        let restored = get_all(endpoint, &flags).await;
+        assert_eq!(restored["kvs"], get_all(&etcd.client_url, "--user=root:old").await["kvs"]);
+        assert_eq!(restored["header"]["revision"], 1_000_000_002);
+
+        ctl(endpoint, &format!("{flags} put app/a newer")).await.unwrap();
+        fs::remove_dir_all(&store).unwrap();
+        restart_without_status(&mut local);
+        local.ready().await;
+        assert_eq!(ctl(endpoint, &format!("{flags} get app/a")).await.unwrap(), "app/a\nnewer\n");
+        local.stop().await;
+    });
+}
+
+#[test]
+fn a_restore_killed_while_loading_starts_again() {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        let mut etcd = prepare_etcd(bench);
+        etcd.start();
+        etcd.ready().await;
+        for index in 0..48 {
+            let (key, value) = (format!("bulk/{index}").into(), vec![index; 1 << 20].into());
+            etcd.client().put(&pb::PutRequest { key, value, ..Default::default() }).await.unwrap();
+        }
+        let directory = bench.folder().display();
+        ctl(&etcd.client_url, &format!("snapshot save {directory}/etcd.db")).await.unwrap();
+        let mut local = Local::new(bench);
+        let restore = format!("{{directory: {directory}, snapshot: etcd.db, bumpRevision: 0}}");
+        local.write(&format!("{{replicas: 1, bootstrap: {{restore: {restore}}}}}"));
+        local.start();
+        until("a status", SETTLES_WITHIN, async || local.status()).await;
+        let client = local.client(&[0]);
+        until("the first records", SETTLES_WITHIN, async || {
+            let status = client.call(&kvorum::proto::kvorumpb::StatusRequest {}).await;
+            holds(status.as_ref().is_ok_and(|status| status.loaded_records > 0), &status)
+        })
+        .await;
+        kill(pid_of(&local.folder.join("jobs/db-restore")));
+        local.kill_operator();
+        assert!(client.value("bulk/0".to_owned()).await.is_err(), "a partial restore is readable");
+        local.processes().into_values().for_each(kill);
+
+        local.start();
+        assert!(local.ready().await.restore.unwrap().retries > 0);
+        let hash =
+            async |client: &kvorum::client::Client| client.hash_kv(Default::default()).await.unwrap().hash;
+        assert_eq!(hash(&local.client(&[0])).await, hash(etcd.client()).await);
+        local.stop().await;
+    });
+}
+
+/// Adds a listener with mutual TLS to etcd, and writes the Secret for it. Returns its URL.
+fn add_tls_listener(bench: &Bench, etcd: &mut Member, secret: &Path) -> String {
+    let authority = Authority::new(bench.folder(), "ca");
+    let (server, client) = (authority.issue("server", &["etcd.test"]), authority.issue("client", &[]));
+    let url = format!("{}:2479", etcd.client_url.rsplit_once(':').unwrap().0.replace("http:", "https:"));
+    etcd.flags.extend([
+        format!("--listen-client-urls={},{url}", etcd.client_url),
+        format!("--cert-file={}", server.certificate.display()),
+        format!("--key-file={}", server.key.display()),
+        format!("--trusted-ca-file={}", authority.file.display()),
+    ]);
+    fs::create_dir_all(secret).unwrap();
+    for (key, file) in [("ca.crt", authority.file), ("tls.crt", client.certificate), ("tls.key", client.key)]
+    {
+        fs::copy(file, secret.join(key)).unwrap();
+    }
+    url
+}
+
+#[test]
+fn a_migration_is_promoted_only_by_a_current_token() {
+    our_story(Turn::Shared, TIMEOUT, async |bench| {
+        let job = bench.folder().join("db/jobs/db-migrate");
+        let _guard = JobGuard(&job);
+        let (mut etcd, mut local) = (prepare_etcd(bench), Local::new(bench));
+        let secret = local.folder.join("secrets/etcd");
+        let url = add_tls_listener(bench, &mut etcd, &secret);
+        fs::write(secret.join("username"), "root\n").unwrap();
+        fs::write(secret.join("password"), "old\n").unwrap();
+        etcd.start();
+        etcd.ready().await;
+        enable_auth(&etcd).await;
+        let write = async || ctl(&etcd.client_url, "--user=root:old put app/a value").await.unwrap();
+        let spec = |token: &str| {
+            let access =
+                "credentialsSecret: etcd, tls: {caSecret: etcd, certSecret: etcd, serverName: etcd.test}";
+            format!(
+                "{{replicas: 1, bootstrap: {{migrate: {{endpoints: ['{url}'], {access}, promotionToken: {token}}}}}}}"
+            )
+        };
+        local.write(&spec("null"));
+        local.start();
+        wait_incomplete(&local, AwaitingPromotion).await;
+        let follower = pid_of(&job);
+
+        local.write(&spec(&wait_migration(&local, "a token", |status| status.promotion_token).await));
+        tokio::select! {
+            () = wait_incomplete(&local, PromotionRefused) => {}
+            () = async { loop { write().await; } } => {}
+        }
+        let refusal = local.status().unwrap().migration.unwrap().last_promotion.unwrap();
+        assert!(
+            refusal.result == PromotionResult::Refused && refusal.message.contains("app/a"),
+            "{refusal:?}"
+        );
+
+        write().await;
+        let source = get_all(&etcd.client_url, "--user=root:old").await;
+        restart_without_status(&mut local);
+        let caught_up = (source["header"]["revision"].as_i64(), Some(0));
+        let token = wait_migration(&local, "no lag", |status| {
+            status.promotion_token.filter(|_| (status.import.revision, status.lag_revisions) == caught_up)
+        })
+        .await;
+        wait_incomplete(&local, PromotionRefused).await;
+        assert_eq!(pid_of(&job), follower, "the follower was not adopted");
+
+        local.write(&spec(&token));
+        let status = local.ready().await.migration.unwrap();
+        assert_eq!(status.last_promotion.unwrap().result, PromotionResult::Succeeded);
+        assert_eq!(get_all(&local.client_url(0), "--user=root:old").await["kvs"], source["kvs"]);
+        ctl(&local.client_url(0), "--user=root:old put app/b value").await.unwrap();
+        until("the follower to exit", SETTLES_WITHIN, async || holds(!lives(follower), follower)).await;
+        local.stop().await;
+    });
+}
