@@ -1,1 +1,75 @@
-//! The kubectl kvorum plugin.
+//! `kubectl kvorum`, the kubectl plugin.
+//!
+//! Commands that change a cluster edit its resource and leave the work to the operator. Members are reached by
+//! port forwarding, so the plugin needs no route to the Pods.
+
+mod backup;
+mod cli;
+mod completion;
+mod ctl;
+#[cfg(test)]
+mod fixture;
+mod forward;
+mod kubeconfig;
+mod logs;
+mod members;
+mod output;
+mod promote;
+mod recover;
+mod redact;
+mod report;
+mod restore;
+mod session;
+mod status;
+
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::Result;
+use clap::Parser;
+
+use self::cli::{Cli, Command};
+use self::session::Session;
+
+/// Runs a command line that starts with the program's name, and returns the exit code.
+pub fn run(argv: Vec<OsString>) -> u8 {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let error = match run_to_completion(argv) {
+        Ok(code) => return code,
+        Err(error) => error,
+    };
+    if error.downcast_ref::<std::io::Error>().is_none_or(|error| error.kind() != ErrorKind::BrokenPipe) {
+        output::note(format!("error: {}", session::describe(&error)));
+    }
+    1
+}
+
+fn run_to_completion(argv: Vec<OsString>) -> Result<u8> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = match argv.split_first() {
+        Some((program, words)) if Path::new(program).ends_with(completion::PROGRAM) => {
+            runtime.block_on(completion::run(words)).map(|()| 0)
+        }
+        _ => runtime.block_on(dispatch(Cli::parse_from(argv))),
+    };
+    runtime.shutdown_background();
+    result
+}
+
+async fn dispatch(cli: Cli) -> Result<u8> {
+    let session = &Session::open(&cli.connection, cli.output).await?;
+    match cli.command {
+        Command::Ctl(args) => return ctl::run(session, args).await,
+        Command::Status(args) => status::run(session, args).await?,
+        Command::Backup(args) => backup::run(session, args).await?,
+        Command::Restore(args) => restore::run(session, *args).await?,
+        Command::Promote(args) => promote::run(session, args).await?,
+        Command::Recover(args) => recover::run(session, args).await?,
+        Command::Replace(args) => members::replace(session, args).await?,
+        Command::MoveLeader(args) => members::move_leader(session, args).await?,
+        Command::Logs(args) => logs::run(session, args).await?,
+        Command::Report(args) => report::run(session, args).await?,
+    }
+    Ok(0)
+}

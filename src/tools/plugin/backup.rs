@@ -1,0 +1,145 @@
+//! `backup`: creates a KvorumBackup and waits until it is verified.
+
+use anyhow::{Result, anyhow, bail, ensure};
+use kube::ResourceExt;
+use kube::api::PostParams;
+use kvorum_api::{
+    BackupPhase, BackupStore, KvorumBackup, KvorumBackupSchedule, KvorumBackupSpec, VolumeStore,
+};
+
+use crate::cli::{Target, Wait};
+use crate::output::{self, Format};
+use crate::session::{Namespaced, Progress, Session, only};
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    target: Target,
+    /// Name of the KvorumBackup. Defaults to the cluster's name and the time
+    #[arg(long)]
+    name: Option<String>,
+    /// Use this schedule's store. Defaults to the cluster's only schedule
+    #[arg(long, conflicts_with_all = ["store", "pvc"])]
+    schedule: Option<String>,
+    #[command(flatten)]
+    location: StoreFlags,
+    #[command(flatten)]
+    create: Create,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct StoreFlags {
+    /// Object store: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
+    #[arg(long, value_name = "URL", conflicts_with = "pvc", requires = "credentials_secret")]
+    store: Option<String>,
+    /// Secret with the store's credentials
+    #[arg(long, value_name = "NAME", requires = "store")]
+    credentials_secret: Option<String>,
+    /// Endpoint of a compatible store
+    #[arg(long, value_name = "URL", requires = "store")]
+    endpoint: Option<String>,
+    /// Region of the bucket
+    #[arg(long, requires = "store")]
+    region: Option<String>,
+    /// PVC that holds the backups, with an optional directory
+    #[arg(long, value_name = "NAME[/PATH]")]
+    pvc: Option<String>,
+}
+
+impl StoreFlags {
+    pub(crate) fn to_store(&self) -> Option<BackupStore> {
+        self.store.as_ref().or(self.pvc.as_ref())?;
+        let volume = self.pvc.as_ref().map(|text| match text.split_once('/') {
+            Some((claim, path)) => VolumeStore { claim_name: claim.to_owned(), path: Some(path.to_owned()) },
+            None => VolumeStore { claim_name: text.clone(), path: None },
+        });
+        Some(BackupStore {
+            url: self.store.clone(),
+            persistent_volume_claim: volume,
+            endpoint: self.endpoint.clone(),
+            region: self.region.clone(),
+            credentials_secret: self.credentials_secret.clone(),
+            ..BackupStore::default()
+        })
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Create {
+    /// Validate and print the manifest without creating it
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+impl Create {
+    pub(crate) async fn run<K: Namespaced>(
+        &self,
+        session: &Session,
+        mut resource: K,
+        progress: fn(&K) -> Result<Progress>,
+    ) -> Result<()> {
+        resource.meta_mut().namespace = Some(session.namespace().to_owned());
+        let params = PostParams { dry_run: self.dry_run, field_manager: Some("kubectl-kvorum".to_owned()) };
+        let created = session.api::<K>().create(&params, &resource).await?;
+        if self.dry_run {
+            return output::print(&session.format.unwrap_or(Format::Yaml).render(&resource)?);
+        }
+        output::note(format!("Created {} {}.", K::kind(&()), created.name_any()));
+        session.wait(created, &self.wait, progress).await
+    }
+}
+
+pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
+    let cluster = session.cluster(args.target.cluster.as_deref()).await?.name_any();
+    let spec = match args.location.to_store() {
+        Some(store) => KvorumBackupSpec::new(&cluster, store),
+        None => {
+            let schedule = find_schedule(session, &cluster, args.schedule.as_deref()).await?;
+            // The schedule's retention must not delete a manual backup.
+            KvorumBackupSpec { schedule_name: None, retention: None, ..schedule.spec.backup_spec() }
+        }
+    };
+    let name = args
+        .name
+        .unwrap_or_else(|| format!("{cluster}-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S")));
+    args.create.run(session, KvorumBackup::new(&name, spec), progress).await
+}
+
+pub(crate) async fn schedules_of(session: &Session, cluster: &str) -> Result<Vec<KvorumBackupSchedule>> {
+    let all: Vec<KvorumBackupSchedule> = session.list("").await?;
+    Ok(all.into_iter().filter(|schedule| schedule.spec.cluster_name == cluster).collect())
+}
+
+pub(crate) async fn backups_of(session: &Session, cluster: &str) -> Result<Vec<KvorumBackup>> {
+    let all: Vec<KvorumBackup> = session.list("").await?;
+    Ok(all.into_iter().filter(|backup| backup.spec.cluster_name == cluster).collect())
+}
+
+async fn find_schedule(session: &Session, cluster: &str, name: Option<&str>) -> Result<KvorumBackupSchedule> {
+    if let Some(name) = name {
+        let schedule: KvorumBackupSchedule = session.get(name).await?;
+        let owner = &schedule.spec.cluster_name;
+        ensure!(owner == cluster, "--schedule={name} backs up {owner}, not {cluster}; use --store or --pvc");
+        return Ok(schedule);
+    }
+    only(schedules_of(session, cluster).await?).map_err(|names| match names.as_str() {
+        "" => anyhow!("{cluster} has no KvorumBackupSchedule to take the store from; use --store or --pvc"),
+        _ => anyhow!("{cluster} has several schedules; set --schedule to one of {names}"),
+    })
+}
+
+fn progress(backup: &KvorumBackup) -> Result<Progress> {
+    let (name, status) = (backup.name_any(), backup.status.clone().unwrap_or_default());
+    let message = status.conditions.first().map(|condition| condition.message.clone()).unwrap_or_default();
+    match status.phase {
+        Some(BackupPhase::Failed) => bail!("backup {name} failed: {message}"),
+        Some(BackupPhase::Succeeded) => Ok(Progress::Done(format!(
+            "Backup {name} is verified: revision {}, {}.",
+            status.revision.unwrap_or_default(),
+            output::bytes(status.size_bytes.unwrap_or_default())
+        ))),
+        _ => Ok(Progress::Running(message)),
+    }
+}

@@ -1,0 +1,67 @@
+//! The commands and their shared flags. Each command's module defines its own arguments.
+
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+
+use crate::kubeconfig::Connection;
+use crate::output::Format;
+use crate::{backup, ctl, logs, members, promote, recover, report, restore, status};
+
+/// Inspect and operate Kvorum clusters.
+#[derive(Parser)]
+#[command(name = "kubectl-kvorum", bin_name = "kubectl kvorum", version)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub command: Command,
+    /// Print the result as JSON or YAML
+    #[arg(short, long, global = true, value_name = "FORMAT", display_order = 100)]
+    pub output: Option<Format>,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Show members, storage, certificates, backups and required actions
+    Status(status::Args),
+    /// Run an etcdctl command against a cluster
+    Ctl(ctl::Args),
+    /// Take a backup now
+    Backup(backup::Args),
+    /// Create a new cluster from a backup or a point in time
+    Restore(Box<restore::Args>),
+    /// Finish a migration from etcd and make the cluster writable
+    Promote(promote::Args),
+    /// Review and confirm the recovery plan after quorum loss
+    Recover(recover::Args),
+    /// Replace a member with a new one on a new PVC
+    Replace(members::ReplaceArgs),
+    /// Transfer leadership to another member
+    MoveLeader(members::MoveLeaderArgs),
+    /// Print the logs of all members, merged by time
+    Logs(logs::Args),
+    /// Write a support bundle without secrets or stored values
+    Report(report::Args),
+}
+
+#[derive(Args)]
+pub(crate) struct Target {
+    /// Name of the KvorumCluster. Optional if the namespace has only one
+    pub cluster: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct Wait {
+    /// Return as soon as the request is recorded
+    #[arg(long)]
+    pub no_wait: bool,
+    /// How long to wait. The operation continues after a timeout
+    #[arg(long, default_value = "30m", value_parser = parse_duration)]
+    pub timeout: Duration,
+}
+
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    let duration = text.parse::<kube::core::Duration>().ok().filter(|duration| !duration.is_negative());
+    duration.map(Into::into).ok_or_else(|| "use a duration such as 30s, 5m or 1h".to_owned())
+}

@@ -1,0 +1,110 @@
+//! kubectl's connection flags, applied on top of the kubeconfig.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use kube::Config;
+use kube::config::{KubeConfigOptions, Kubeconfig};
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "kubectl options")]
+pub(crate) struct Connection {
+    /// Namespace of the cluster
+    #[arg(short, long, global = true)]
+    namespace: Option<String>,
+    /// Path of the kubeconfig file
+    #[arg(long, global = true, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// kubeconfig context to use
+    #[arg(long, global = true, value_name = "NAME")]
+    context: Option<String>,
+    /// kubeconfig cluster to use
+    #[arg(long = "cluster", global = true, hide_short_help = true, value_name = "NAME")]
+    kube_cluster: Option<String>,
+    /// kubeconfig user to use
+    #[arg(long, global = true, hide_short_help = true, value_name = "NAME")]
+    user: Option<String>,
+    /// URL of the API server
+    #[arg(short, long, global = true, hide_short_help = true, value_name = "URL")]
+    server: Option<String>,
+    /// Bearer token for the API server
+    #[arg(long, global = true, hide_short_help = true)]
+    token: Option<String>,
+    /// User to impersonate
+    #[arg(long = "as", global = true, hide_short_help = true, value_name = "USER")]
+    as_user: Option<String>,
+    /// Group to impersonate. Can be repeated
+    #[arg(long, global = true, hide_short_help = true, value_name = "GROUP")]
+    as_group: Vec<String>,
+    /// CA certificate of the API server
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE")]
+    certificate_authority: Option<PathBuf>,
+    /// Client certificate for the API server
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE")]
+    client_certificate: Option<String>,
+    /// Key of the client certificate
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE")]
+    client_key: Option<String>,
+    /// Name to verify in the API server's certificate
+    #[arg(long, global = true, hide_short_help = true, value_name = "NAME")]
+    tls_server_name: Option<String>,
+    /// Do not verify the API server's certificate
+    #[arg(long, global = true, hide_short_help = true, value_name = "BOOL")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    insecure_skip_tls_verify: Option<bool>,
+    /// How long to wait for the API server. 0 means no limit
+    #[arg(long, global = true, hide_short_help = true, value_parser = crate::cli::parse_duration)]
+    request_timeout: Option<Duration>,
+}
+
+impl Connection {
+    pub(crate) async fn config(&self) -> Result<Config> {
+        let mut config =
+            self.load().await.context("cannot load the kubeconfig; set KUBECONFIG or --kubeconfig")?;
+        if let Some(server) = &self.server {
+            config.cluster_url = server.parse().with_context(|| format!("--server={server} is not a URL"))?;
+        }
+        if let Some(namespace) = &self.namespace {
+            config.default_namespace = crate::session::check_name(namespace)?.to_owned();
+        }
+        if let Some(timeout) = self.request_timeout.filter(|timeout| !timeout.is_zero()) {
+            (config.connect_timeout, config.read_timeout) = (Some(timeout), Some(timeout));
+        }
+        config.root_cert_file = self.certificate_authority.clone().or(config.root_cert_file);
+        config.tls_server_name = self.tls_server_name.clone().or(config.tls_server_name);
+        config.accept_invalid_certs = self.insecure_skip_tls_verify.unwrap_or(config.accept_invalid_certs);
+        let auth = &mut config.auth_info;
+        if let Some(token) = &self.token {
+            (auth.token, auth.exec, auth.auth_provider) = (Some(token.clone().into()), None, None);
+        }
+        if let Some(path) = &self.client_certificate {
+            (auth.client_certificate, auth.client_certificate_data) = (Some(path.clone()), None);
+        }
+        if let Some(path) = &self.client_key {
+            (auth.client_key, auth.client_key_data) = (Some(path.clone()), None);
+        }
+        auth.impersonate = self.as_user.clone().or(auth.impersonate.take());
+        if !self.as_group.is_empty() {
+            auth.impersonate_groups = Some(self.as_group.clone());
+        }
+        Ok(config)
+    }
+
+    async fn load(&self) -> Result<Config> {
+        let options = KubeConfigOptions {
+            context: self.context.clone(),
+            cluster: self.kube_cluster.clone(),
+            user: self.user.clone(),
+        };
+        if let Some(path) = &self.kubeconfig {
+            return Ok(Config::from_custom_kubeconfig(Kubeconfig::read_from(path)?, &options).await?);
+        }
+        match (Kubeconfig::read(), &self.server) {
+            (Ok(kubeconfig), _) => Ok(Config::from_custom_kubeconfig(kubeconfig, &options).await?),
+            (Err(error), _) if self.context.is_some() => Err(error.into()),
+            (Err(_), Some(server)) => Ok(Config::new(server.parse()?)),
+            (Err(error), None) => Config::incluster().map_err(|_| error.into()),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `promote`: asks the operator to end a migration, and reports its verdict.
+
+use anyhow::{Context, Result, bail};
+use kube::ResourceExt;
+use kvorum_api::{ConditionType, ImportPhase, KvorumCluster, PromotionResult};
+use serde_json::json;
+
+use crate::cli::Wait;
+use crate::output;
+use crate::session::{Progress, Session, condition, require_active, status_of};
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Name of the KvorumCluster
+    cluster: String,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
+    let name = &args.cluster;
+    let cluster: KvorumCluster = session.get(name).await?;
+    require_active(&cluster)?;
+    let migration = status_of(&cluster).migration.with_context(|| {
+        format!(
+            "{name} is not following an etcd cluster; only one with spec.bootstrap.migrate can be promoted"
+        )
+    })?;
+    if migration.import.phase == ImportPhase::Completed {
+        return session.print(&cluster, &format!("{name} is already promoted."));
+    }
+    let token = migration
+        .promotion_token
+        .with_context(|| format!("{name} cannot be promoted now: {}", state(&cluster)))?;
+    if !args.yes {
+        let source = migration.source_endpoints.join(", ");
+        output::note(format!(
+            "Stop all writers of {source} first.\nAfter promotion, {name} no longer copies their writes."
+        ));
+        output::confirm(name, "--yes")?;
+    }
+    let patch = json!({ "spec": { "bootstrap": { "migrate": { "promotionToken": token } } } });
+    session.wait(session.patch(&cluster, patch).await?, &args.wait, |cluster| progress(cluster, &token)).await
+}
+
+fn state(cluster: &KvorumCluster) -> String {
+    condition(cluster, ConditionType::DataImported).map(|found| found.message.clone()).unwrap_or_default()
+}
+
+fn progress(cluster: &KvorumCluster, token: &str) -> Result<Progress> {
+    let (name, status) = (cluster.name_any(), status_of(cluster));
+    let migration = status.migration.unwrap_or_default();
+    if migration.import.phase == ImportPhase::Completed {
+        return Ok(Progress::Done(format!(
+            "Promoted {name}. Point your clients to {}.",
+            status.endpoints.join(", ")
+        )));
+    }
+    match migration.last_promotion.filter(|promotion| promotion.token == token) {
+        Some(promotion)
+            if matches!(promotion.result, PromotionResult::Refused | PromotionResult::Interrupted) =>
+        {
+            bail!("{name} was not promoted: {}", promotion.message)
+        }
+        Some(promotion) => Ok(Progress::Running(promotion.message)),
+        None if migration.promotion_token.is_some_and(|current| current != token) => {
+            bail!("the migration changed before the request arrived; run the command again")
+        }
+        None => Ok(Progress::Running(String::new())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_verdict_for_this_request_counts() {
+        let mut cluster = crate::fixture::cluster();
+        let migration = "{phase: Following, promotionToken: b, lastPromotion: {token: a, result: Refused, message: key /x}}";
+        cluster.status.as_mut().unwrap().migration = serde_yaml::from_str(migration).unwrap();
+        assert_eq!(progress(&cluster, "a").unwrap_err().to_string(), "db was not promoted: key /x");
+        assert_eq!(progress(&cluster, "b").unwrap(), Progress::Running(String::new()));
+        assert!(progress(&cluster, "c").unwrap_err().to_string().contains("again"));
+    }
+}

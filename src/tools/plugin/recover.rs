@@ -1,0 +1,144 @@
+//! `recover`: explains the operator's recovery plan and confirms exactly that plan.
+
+use anyhow::{Result, bail, ensure};
+use kube::ResourceExt;
+use kvorum_api::{ConditionType, KvorumCluster, RecoveryPlan, RecoveryPolicy, RecoveryVerdict};
+use kvorum_planner::names::CONFIRM_RECOVERY;
+use serde_json::json;
+
+use crate::cli::Wait;
+use crate::output::{self, labeled};
+use crate::session::{Progress, Session, activity, condition, is_true, require_active, status_of};
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Name of the KvorumCluster
+    cluster: String,
+    /// Only show the plan
+    #[arg(long, conflicts_with = "confirm")]
+    dry_run: bool,
+    /// Confirm the plan with this ID instead of asking
+    #[arg(long, value_name = "PLAN")]
+    confirm: Option<String>,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
+    let mut cluster: KvorumCluster = session.get(&args.cluster).await?;
+    let plan = plan_of(&cluster)?;
+    let explanation = explain(&args.cluster, &plan, output::width());
+    if args.dry_run {
+        return session.print(&plan, &explanation);
+    }
+    output::note(explanation);
+    if plan.begun.is_none() {
+        require_active(&cluster)?;
+        ensure!(
+            cluster.spec.recovery.policy != RecoveryPolicy::Manual,
+            "spec.recovery.policy is Manual, so the operator runs no plan; set it to Confirm first"
+        );
+        match &args.confirm {
+            Some(id) => {
+                ensure!(*id == plan.id, "--confirm={id} is not the current plan {}; review it first", plan.id)
+            }
+            None => output::confirm(&args.cluster, &format!("--confirm={}", plan.id))?,
+        }
+        // The prompt may have been open for a long time.
+        let current = plan_of(&session.get(&args.cluster).await?)?;
+        ensure!(current.id == plan.id, "the plan has changed; run the command again to review it");
+        let patch = json!({ "metadata": { "annotations": { CONFIRM_RECOVERY: plan.id } } });
+        cluster = session.patch(&cluster, patch).await?;
+    }
+    session.wait(cluster, &args.wait, |cluster| progress(cluster, &plan.id)).await
+}
+
+fn plan_of(cluster: &KvorumCluster) -> Result<RecoveryPlan> {
+    if let Some(plan) = status_of(cluster).recovery.and_then(|recovery| recovery.plan) {
+        return Ok(plan);
+    }
+    let name = cluster.name_any();
+    ensure!(!is_true(cluster, ConditionType::Available), "{name} has quorum and needs no recovery");
+    let cause = activity(cluster).or_else(|| Some(condition(cluster, ConditionType::Ready)?.message.clone()));
+    bail!(
+        "{name} has no recovery plan: {}",
+        cause.as_deref().unwrap_or("the operator has not reported a status")
+    )
+}
+
+fn explain(cluster: &str, plan: &RecoveryPlan, width: usize) -> String {
+    let RecoveryPlan { id, source, .. } = plan;
+    let paragraph = |text: &str| format!("\n{}", labeled("", text, width));
+    let bullet = |text: &String| labeled("  - ", text, width);
+    let mut rows = vec![["MEMBER", "VOLUME", "LAST ENTRY", "COMMITTED"].map(String::from)];
+    for survivor in &plan.survivors {
+        let volume = if survivor.checksum == "ok" { "intact" } else { "damaged" };
+        let [last, committed] =
+            [&survivor.last, &survivor.committed].map(|at| format!("{} (term {})", at.index, at.term));
+        rows.push([survivor.member.clone(), volume.to_owned(), last, committed]);
+    }
+    rows.extend(plan.absent.iter().map(|member| [member, "lost or unreachable", "", ""].map(String::from)));
+    let mut lines = vec![format!("{cluster} has lost quorum. Plan {id} rebuilds it from {source}.\n")];
+    lines.extend(output::table(&rows));
+    if plan.verdict == RecoveryVerdict::Lossless {
+        lines.push(paragraph("No acknowledged write will be lost."));
+    } else {
+        lines.push(paragraph(&format!(
+            "DATA MAY BE LOST. Writes that were acknowledged but never reached {source} will be missing, and \
+             there is no way to tell which. Reasons:"
+        )));
+        lines.extend(plan.why.iter().map(bullet));
+        lines.push(paragraph(
+            "The revision will jump forward, so watchers must list again. If the other members can still come \
+             back, start them instead: that loses nothing.",
+        ));
+    }
+    if !plan.given_up.is_empty() {
+        lines.push(paragraph("The new cluster will not contain this data. Its PVCs are kept."));
+        lines.extend(plan.given_up.iter().map(bullet));
+    }
+    lines.join("\n")
+}
+
+fn progress(cluster: &KvorumCluster, id: &str) -> Result<Progress> {
+    let (name, recovery) = (cluster.name_any(), status_of(cluster).recovery.unwrap_or_default());
+    if let Some(other) = recovery.plan.filter(|plan| plan.id != id) {
+        bail!("the operator replaced plan {id} with {}; run the command again to review it", other.id);
+    }
+    if !is_true(cluster, ConditionType::Ready) {
+        return Ok(Progress::Running(activity(cluster).unwrap_or_default()));
+    }
+    Ok(Progress::Done(match recovery.history.iter().find(|past| past.plan == id) {
+        Some(past) => format!("Recovered {name} from {}.", past.source),
+        None => format!("{name} regained quorum, so the plan did not run."),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture;
+
+    #[test]
+    fn the_explanation_states_the_possible_loss() {
+        let mut plan = plan_of(&fixture::without_quorum()).unwrap();
+        let text = explain("db", &plan, 200);
+        for phrase in [
+            "rebuilds it from db-0",
+            "DATA MAY BE LOST",
+            "  - only one volume",
+            "db-2    lost or unreachable",
+        ] {
+            assert!(text.contains(phrase), "{text}");
+        }
+        plan.verdict = RecoveryVerdict::Lossless;
+        assert!(explain("db", &plan, 200).ends_with("No acknowledged write will be lost."));
+    }
+
+    #[test]
+    fn a_plan_that_did_not_run_is_not_reported_as_a_recovery() {
+        assert!(progress(&fixture::without_quorum(), "older").is_err());
+        let expected = Progress::Done("db regained quorum, so the plan did not run.".into());
+        assert_eq!(progress(&fixture::cluster(), "7f3c09").unwrap(), expected);
+    }
+}

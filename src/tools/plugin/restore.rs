@@ -1,0 +1,129 @@
+//! `restore`: creates a KvorumCluster with `spec.bootstrap.restore`.
+
+use anyhow::{Context, Result, bail};
+use jiff::Timestamp;
+use kube::ResourceExt;
+use kvorum_api::{
+    Bootstrap, ConditionType, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster,
+    KvorumClusterSpec, Phase, RestoreBootstrap, SourceReference,
+};
+
+use crate::backup::{Create, StoreFlags};
+use crate::output;
+use crate::session::{Progress, Session, condition, is_true, status_of};
+
+#[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("source").required(true).args(["backup", "schedule", "store", "pvc"]))]
+pub(crate) struct Args {
+    /// Name of the new KvorumCluster
+    name: String,
+    /// Restore this KvorumBackup
+    #[arg(long)]
+    backup: Option<String>,
+    /// Restore the latest state that this KvorumBackupSchedule has saved
+    #[arg(long)]
+    schedule: Option<String>,
+    #[command(flatten)]
+    location: StoreFlags,
+    /// Path of an etcd snapshot in the store or PVC
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["backup", "schedule"])]
+    snapshot: Option<String>,
+    /// Restore to this revision
+    #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
+    to_revision: Option<i64>,
+    /// Restore to this time, such as 2026-03-01T09:30:00Z
+    #[arg(long, value_name = "TIME")]
+    to_time: Option<Timestamp>,
+    /// Copy the settings of this cluster. Defaults to the cluster that was backed up
+    #[arg(long, value_name = "CLUSTER")]
+    like: Option<String>,
+    /// Use the default settings instead: no TLS and no auth
+    #[arg(long, conflicts_with = "like")]
+    defaults: bool,
+    /// Number of members
+    #[arg(long)]
+    replicas: Option<i32>,
+    #[command(flatten)]
+    create: Create,
+}
+
+pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
+    let origin = match (&args.backup, &args.schedule) {
+        (Some(name), _) => Some(session.get::<KvorumBackup>(name).await?.spec.cluster_name),
+        (_, Some(name)) => Some(session.get::<KvorumBackupSchedule>(name).await?.spec.cluster_name),
+        _ => None,
+    };
+    let mut template = KvorumClusterSpec::default();
+    if !args.defaults {
+        // Falling back silently could publish protected data without TLS or auth.
+        const HINT: &str = "no cluster to copy the settings from; use --like=CLUSTER or --defaults";
+        let name = args.like.clone().or(origin).context(HINT)?;
+        template = session.get::<KvorumCluster>(&name).await.context(HINT)?.spec;
+        output::note(format!("Using the settings of {name}, except spec.service."));
+    }
+    args.create.run(session, KvorumCluster::new(&args.name, new_spec(&args, template)), progress).await
+}
+
+/// Leaves out the settings that refer to the old cluster's members, addresses or state.
+fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
+    let restore = RestoreBootstrap {
+        backup: args.backup.clone().map(|name| SourceReference { name }),
+        schedule: args.schedule.clone().map(|name| SourceReference { name }),
+        store: args.location.to_store(),
+        snapshot: args.snapshot.clone(),
+        to_revision: args.to_revision,
+        to_time: args.to_time.map(|time| time.to_string()),
+        ..RestoreBootstrap::default()
+    };
+    spec.recovery.source = None;
+    spec.recovery.treat_as_lost.clear();
+    KvorumClusterSpec {
+        replicas: args.replicas.unwrap_or(spec.replicas),
+        bootstrap: Bootstrap { restore: Some(restore), ..Bootstrap::default() },
+        service: Default::default(),
+        feature_level: None,
+        paused: false,
+        hibernate: false,
+        ..spec
+    }
+}
+
+fn progress(cluster: &KvorumCluster) -> Result<Progress> {
+    let (name, status) = (cluster.name_any(), status_of(cluster));
+    let message = |kind| condition(cluster, kind).map(|found| found.message.clone()).unwrap_or_default();
+    if status.restore.is_some_and(|restore| restore.phase == ImportPhase::Failed) {
+        let cause = message(ConditionType::DataImported);
+        bail!("{cause}\nThe operator keeps trying. Fix the source or run `kubectl delete kvc {name}`.");
+    }
+    let imported = condition(cluster, ConditionType::DataImported);
+    if let Some(kept) = imported.filter(|found| found.reason == kvorum_api::ConditionReason::ExistingDataKept)
+    {
+        bail!("{}", kept.message);
+    }
+    if status.phase == Some(Phase::Refused) {
+        bail!("{}", message(ConditionType::Ready));
+    }
+    Ok(match is_true(cluster, ConditionType::Ready) {
+        true => Progress::Done(format!("{name} is restored and ready at {}.", status.endpoints.join(", "))),
+        false => Progress::Running(message(ConditionType::Ready)),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::{Cli, Command};
+
+    #[test]
+    fn the_new_cluster_keeps_security_settings_but_not_the_old_state() {
+        let line = "kvorum restore new --schedule=daily --to-time=2026-03-01T10:30:00+01:00";
+        let Command::Restore(args) = Cli::parse_from(line.split(' ')).command else { panic!() };
+        let old = "{tls: {}, auth: {}, replicas: 5, hibernate: true, recovery: {source: db-1}, \
+                   service: {type: LoadBalancer}, bootstrap: {srv: {domain: example.com}}}";
+        let new = "{tls: {}, auth: {}, replicas: 5, \
+                   bootstrap: {static: {}, restore: {schedule: {name: daily}, toTime: '2026-03-01T09:30:00Z'}}}";
+        assert_eq!(new_spec(&args, serde_yaml::from_str(old).unwrap()), serde_yaml::from_str(new).unwrap());
+    }
+}

@@ -1,0 +1,169 @@
+//! Lays out a [`Summary`] as text. Color only repeats what the words say.
+
+use console::{Style, style};
+use jiff::Timestamp;
+use kvorum_api::{MemberHealth, MemberRole, MemberState, Phase};
+
+use super::summary::{Backups, Member, Summary};
+use crate::output::{self, bytes, labeled, relative};
+
+const BAR_CELLS: usize = 20;
+
+pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String {
+    let field = |label: &str, color: Style, text: &str| {
+        labeled(&format!("{:11}", color.apply_to(label)), text, width)
+    };
+    let window = summary.backups.as_ref().and_then(|backups| backups.recoverable_window.as_ref());
+    let facts = [
+        ("Endpoint", summary.endpoints.first().cloned()),
+        ("Storage", summary.size_bytes.map(|size| storage(size, summary.quota_bytes))),
+        ("TLS", Some(certificates(summary, now))),
+        ("Auth", Some(if summary.auth_enabled { "on" } else { "not managed by the operator" }.to_owned())),
+        ("Backup", summary.backups.as_ref().map(|found| backups(found, now))),
+        ("Archive", window.map(|window| format!("{:.0} to {:.0}", window.first_time.0, window.last_time.0))),
+    ];
+    let facts = facts.into_iter().filter_map(|(label, text)| Some(field(label, Style::new().dim(), &text?)));
+    let mut rows = vec![
+        ["MEMBER", "ROLE", "STATE", "LAG", "SIZE", "ZONE", "NODE"].map(|name| style(name).dim().to_string()),
+    ];
+    rows.extend(summary.members.iter().map(|member| row(member, now)));
+    let mut notes =
+        Vec::from_iter(summary.operation.iter().map(|text| field("Operation", Style::new().cyan(), text)));
+    notes.extend(summary.warnings.iter().map(|text| field("Warning", Style::new().yellow(), text)));
+    notes.extend(summary.action.iter().map(|text| field("Action", Style::new().red().bold(), text)));
+    if notes.is_empty() {
+        notes.push("No action needed.".to_owned());
+    }
+    let blocks =
+        [vec![title(summary)], facts.collect(), output::table(&rows), notes].map(|lines| lines.join("\n"));
+    Vec::from_iter(blocks.into_iter().filter(|block| !block.is_empty())).join("\n\n")
+}
+
+fn title(summary: &Summary) -> String {
+    let phase = summary.phase.unwrap_or(Phase::Pending);
+    let color = match phase {
+        Phase::Running => Style::new().green(),
+        Phase::Degraded | Phase::Unavailable | Phase::Refused | Phase::Halted => Style::new().red(),
+        _ => Style::new().yellow(),
+    };
+    let name = style(format!("{}/{}", summary.namespace, summary.name)).bold();
+    let mut parts = vec![format!("{name}: {:?}", color.bold().apply_to(phase))];
+    parts.extend(summary.ready_members.iter().map(|ready| format!("{ready} members ready")));
+    parts.extend(summary.leader.is_none().then(|| "no leader".to_owned()));
+    parts.extend(
+        summary.kvorum_version.iter().map(|version| format!("Kvorum {}", output::printable(version))),
+    );
+    parts.join(", ")
+}
+
+fn storage(size: i64, quota: Option<i64>) -> String {
+    let Some(quota) = quota.filter(|quota| *quota > 0) else { return bytes(size) };
+    let share = size as f64 / quota as f64;
+    let bar = "#".repeat((share.min(1.0) * BAR_CELLS as f64).round() as usize);
+    format!(
+        "[{bar:.<BAR_CELLS$}] {} of {} quota ({:.0}%)",
+        bytes(size),
+        bytes(quota),
+        (share * 100.0).floor()
+    )
+}
+
+fn certificates(summary: &Summary, now: Timestamp) -> String {
+    let expiry = |time: Timestamp| {
+        format!("{} {}", if time > now { "expires" } else { "EXPIRED" }, relative(time, now))
+    };
+    let first = summary.certificates.iter().min_by_key(|certificate| certificate.not_after.0);
+    let ca = summary.certificates.iter().map(|certificate| certificate.ca_not_after.0).min();
+    match first.zip(ca) {
+        Some((first, ca)) => {
+            format!("{} certificate {}, CA {}", first.name, expiry(first.not_after.0), expiry(ca))
+        }
+        None => "no certificates".to_owned(),
+    }
+}
+
+fn backups(backups: &Backups, now: Timestamp) -> String {
+    let last = backups.last_time.as_ref().zip(backups.last_name.as_ref());
+    let last = last.map_or("never".to_owned(), |(time, name)| format!("{} ({name})", relative(time.0, now)));
+    match &backups.next_time {
+        Some(next) => format!("{last}, next {}", relative(next.0, now)),
+        None => format!("{last}, none scheduled"),
+    }
+}
+
+fn row(Member { status, zone, lag, size_bytes }: &Member, now: Timestamp) -> [String; 7] {
+    let role = match status.role {
+        _ if status.leader => style("leader").bold(),
+        MemberRole::Voter => style("follower"),
+        MemberRole::Learner => style("learner"),
+        MemberRole::Unlisted => style("-"),
+    };
+    let state = match (status.state, status.health) {
+        (MemberState::Stopping, _) => style("stopping").yellow(),
+        (MemberState::Stopped, _) => style("stopped").red(),
+        (MemberState::Starting, _) => style("starting").yellow(),
+        (_, MemberHealth::Unknown) => style("unreachable").red(),
+        (_, MemberHealth::Unhealthy) => style("unhealthy").red(),
+        (MemberState::CatchingUp, _) => style("catching up").yellow(),
+        (MemberState::InStep, _) => style("in sync").green(),
+    };
+    let since = status.unhealthy_since.as_ref().map(|time| relative(time.0.min(now), now));
+    [
+        status.name.clone(),
+        role.to_string(),
+        since.map_or(state.to_string(), |since| format!("{state} ({})", since.trim_end_matches(" ago"))),
+        lag.map(|lag| lag.to_string()).unwrap_or_default(),
+        size_bytes.map(bytes).unwrap_or_default(),
+        zone.clone().unwrap_or_default(),
+        status.node.clone().unwrap_or_default(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::summary::Sample;
+    use super::*;
+    use crate::fixture;
+
+    fn screen(summary: &Summary) -> String {
+        console::strip_ansi_codes(&render(summary, fixture::NOW.parse().unwrap(), 80)).into_owned()
+    }
+
+    #[test]
+    fn lag_is_relative_to_the_newest_member_and_empty_columns_are_hidden() {
+        let samples = ["1e3", "993", "0"].map(|applied| Sample {
+            metrics: format!("etcd_server_proposals_applied_total {applied}\n"),
+            ..Sample::default()
+        });
+        let mut summary = Summary::new(&fixture::cluster(), &samples);
+        summary.add_backups(&[], &[]);
+        let expected = "\
+prod/db: Running, 3/3 members ready
+
+Endpoint   https://db-client.prod.svc:2379
+Storage    [#####...............] 512.00 MiB of 2.00 GiB quota (25%)
+TLS        peer certificate expires in 61d, CA expires in 365d
+Auth       not managed by the operator
+Backup     never, none scheduled
+
+MEMBER  ROLE      STATE    LAG  NODE
+db-0    leader    in sync  0    a
+db-1    follower  in sync  7    b
+db-2    follower  in sync  -    c
+
+No action needed.";
+        assert_eq!(screen(&summary), expected);
+    }
+
+    #[test]
+    fn quorum_loss_and_a_stale_status_need_attention() {
+        let mut cluster = fixture::without_quorum();
+        cluster.metadata.generation = Some(2);
+        let text = screen(&Summary::new(&cluster, &[]));
+        assert!(text.contains("no leader") && text.contains("has not seen the latest spec"), "{text}");
+        assert!(
+            text.ends_with("Action     Review the recovery plan: kubectl kvorum recover db -n prod"),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,212 @@
+//! Decides what `status` reports. [`Summary`] is also the format of `-o json` and `-o yaml`.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use kvorum_api::{
+    BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType, KvorumBackup,
+    KvorumBackupSchedule, KvorumCluster, MemberStatus, Phase, RecoverableWindow,
+};
+use serde::Serialize;
+
+use crate::session::{activity, status_of};
+
+#[derive(Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Summary {
+    pub name: String,
+    pub namespace: String,
+    pub phase: Option<Phase>,
+    pub ready_members: Option<String>,
+    pub leader: Option<String>,
+    pub kvorum_version: Option<String>,
+    pub endpoints: Vec<String>,
+    pub size_bytes: Option<i64>,
+    pub quota_bytes: Option<i64>,
+    pub certificates: Vec<CertificateStatus>,
+    /// Whether `spec.auth` is enforced.
+    pub auth_enabled: bool,
+    /// `None` if the backup resources cannot be read.
+    pub backups: Option<Backups>,
+    pub members: Vec<Member>,
+    pub operation: Option<String>,
+    pub warnings: Vec<String>,
+    /// What the user must do before the operator can continue.
+    pub action: Option<String>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Member {
+    #[serde(flatten)]
+    pub status: MemberStatus,
+    pub zone: Option<String>,
+    /// Log entries that the most advanced member has applied and this one has not.
+    pub lag: Option<i64>,
+    pub size_bytes: Option<i64>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Backups {
+    pub last_name: Option<String>,
+    pub last_time: Option<Time>,
+    pub next_time: Option<Time>,
+    pub recoverable_window: Option<RecoverableWindow>,
+}
+
+/// What was read from one member and its node.
+#[derive(Default)]
+pub(super) struct Sample {
+    pub zone: Option<String>,
+    pub metrics: String,
+    /// Why a healthy member has no metrics.
+    pub error: Option<String>,
+}
+
+impl Sample {
+    fn gauge(&self, name: &str) -> Option<i64> {
+        let value = self.metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+        value.parse::<f64>().ok().map(|value| value as i64)
+    }
+}
+
+impl Summary {
+    /// `samples` are in the order of `status.members`.
+    pub(super) fn new(cluster: &KvorumCluster, samples: &[Sample]) -> Self {
+        let status = status_of(cluster);
+        // A member that is not running reports zeros.
+        let applied =
+            |sample: &Sample| sample.gauge("etcd_server_proposals_applied_total").filter(|index| *index > 0);
+        let size =
+            |sample: &Sample| applied(sample).and(sample.gauge("etcd_mvcc_db_total_size_in_use_in_bytes"));
+        let quota =
+            |sample: &Sample| sample.gauge("etcd_server_quota_backend_bytes").filter(|quota| *quota > 0);
+        let newest = samples.iter().filter_map(applied).max().unwrap_or_default();
+        let members = status.members.into_iter().zip(samples).map(|(status, sample)| Member {
+            status,
+            zone: sample.zone.clone(),
+            lag: applied(sample).map(|index| newest - index),
+            size_bytes: size(sample),
+        });
+        let (action, storage) = (action(cluster), status.storage.as_ref());
+        let mut summary = Self {
+            name: cluster.name_any(),
+            namespace: cluster.namespace().unwrap_or_default(),
+            phase: status.phase,
+            ready_members: status.ready_members,
+            leader: status.leader,
+            kvorum_version: status.kvorum_version,
+            endpoints: status.endpoints,
+            size_bytes: samples.iter().filter_map(size).max().or(storage.map(|storage| storage.used_bytes)),
+            quota_bytes: samples
+                .iter()
+                .filter_map(quota)
+                .min()
+                .or(storage.map(|storage| storage.quota_bytes)),
+            certificates: status.tls.unwrap_or_default().certificates,
+            auth_enabled: status.auth.is_some_and(|auth| auth.enabled),
+            members: members.collect(),
+            operation: if action.is_some() {
+                status.operation.map(|operation| operation.reason)
+            } else {
+                activity(cluster)
+            },
+            action,
+            ..Self::default()
+        };
+        if cluster.metadata.generation > Some(status.observed_generation) {
+            summary
+                .warn("The operator has not seen the latest spec. If this lasts, check that it is running.");
+        }
+        status
+            .conditions
+            .iter()
+            .filter(|found| is_problem(found))
+            .for_each(|found| summary.warn(&found.message));
+        if let Some(error) = samples.iter().find_map(|sample| sample.error.as_ref()) {
+            summary.warn(&format!("Lag and size are incomplete: {error}"));
+        }
+        summary
+    }
+
+    pub(super) fn add_backups(&mut self, schedules: &[KvorumBackupSchedule], backups: &[KvorumBackup]) {
+        let statuses = || schedules.iter().filter_map(|schedule| schedule.status.clone());
+        let last_in = |phase: BackupPhase| {
+            let ended = backups.iter().filter_map(|backup| {
+                let status = backup.status.as_ref().filter(|status| status.phase == Some(phase))?;
+                Some((status.completion_time.clone()?, backup.name_any()))
+            });
+            ended.max()
+        };
+        let scheduled =
+            statuses().filter_map(|status| status.last_successful_time.zip(status.last_successful_backup));
+        let last = scheduled.chain(last_in(BackupPhase::Succeeded)).max();
+        if let Some((_, name)) = last_in(BackupPhase::Failed).filter(|failed| Some(failed) > last.as_ref()) {
+            self.warn(&format!("The last backup failed; see `kubectl describe kvb {name}`"));
+        }
+        for schedule in schedules {
+            let conditions = schedule.status.iter().flat_map(|status| &status.conditions);
+            for condition in conditions.filter(|condition| condition.status == "False") {
+                self.warn(&format!("Schedule {}: {}", schedule.name_any(), condition.message));
+            }
+        }
+        let (last_time, last_name) = last.unzip();
+        self.backups = Some(Backups {
+            last_name,
+            last_time,
+            next_time: statuses().filter_map(|status| status.next_schedule_time).min(),
+            recoverable_window: statuses()
+                .filter_map(|status| status.recoverable_window)
+                .max_by_key(|window| window.last_time.0),
+        });
+    }
+
+    /// Adds a warning unless it is already shown. Several conditions often have the same cause.
+    fn warn(&mut self, message: &str) {
+        let message = message.split("; waiting for").next().unwrap_or(message);
+        if !self
+            .warnings
+            .iter()
+            .chain(&self.operation)
+            .chain(&self.action)
+            .any(|shown| shown.contains(message))
+        {
+            self.warnings.push(message.to_owned());
+        }
+    }
+}
+
+fn is_problem(condition: &Condition) -> bool {
+    use ConditionType as Type;
+    match condition.kind {
+        _ if matches!(condition.reason, ConditionReason::AuthWithoutTLS | ConditionReason::StaleView) => true,
+        Type::Ready | Type::Available | Type::Progressing | Type::Recovery => false,
+        Type::FeatureLevelReady | Type::AuthReady | Type::TLSReady | Type::DataImported => {
+            condition.status == ConditionStatus::False
+        }
+        _ => condition.status == ConditionStatus::True,
+    }
+}
+
+fn action(cluster: &KvorumCluster) -> Option<String> {
+    let status = status_of(cluster);
+    let target = format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
+    if status.recovery.and_then(|recovery| recovery.plan).is_some_and(|plan| plan.begun.is_none()) {
+        return Some(format!("Review the recovery plan: kubectl kvorum recover {target}"));
+    }
+    if cluster.spec.paused {
+        return Some("Set spec.paused to false to resume repairs and updates.".to_owned());
+    }
+    let waiting_on = status.operation.and_then(|operation| operation.waiting_on).unwrap_or_default();
+    if let Some(manual) = waiting_on.strip_prefix("manual action: ") {
+        return Some(manual.to_owned());
+    }
+    if let Some(invalid) = status.conditions.iter().find(|found| found.reason == ConditionReason::InvalidSpec)
+    {
+        return Some(invalid.message.clone());
+    }
+    status
+        .migration?
+        .promotion_token
+        .map(|_| format!("Stop the writers, then run: kubectl kvorum promote {target}"))
+}

@@ -1,0 +1,154 @@
+//! Runs the plugin through kubectl, on a cluster with TLS and auth.
+
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::bench::{Bench, NAMESPACE};
+use crate::cluster::Cluster;
+use crate::recovery::Lost;
+use crate::scenes::{STEP, text};
+
+/// Used as a password, a variable and a stored value.
+const CONFIDENTIAL: &str = "correct:horse-battery";
+
+pub(crate) struct Plugin {
+    bench: &'static Bench,
+    directory: TempDir,
+}
+
+impl Plugin {
+    pub(crate) fn install(bench: &'static Bench) -> Result<Self> {
+        let directory = tempfile::tempdir()?;
+        for name in ["kubectl-kvorum", "kubectl_complete-kvorum"] {
+            symlink(env!("CARGO_BIN_EXE_kubectl-kvorum"), directory.path().join(name))?;
+        }
+        Ok(Self { bench, directory })
+    }
+
+    fn kubectl(&self, line: &str) -> Result<String> {
+        let mut kubectl = self.bench.tool("kubectl");
+        self.bench.run(
+            kubectl.env("PATH", self.directory.path()).current_dir(&self.directory).args(line.split(' ')),
+        )
+    }
+
+    pub(crate) fn run(&self, line: &str) -> Result<String> {
+        self.kubectl(&format!("kvorum -n {NAMESPACE} {line}"))
+    }
+
+    fn json(&self, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.run(&format!("{line} -o json"))?)?)
+    }
+
+    pub(crate) fn prints(&self, line: &str, phrase: &str) -> Result<()> {
+        let output = self.run(line)?;
+        ensure!(output.contains(phrase), "`{line}` did not print {phrase:?}:\n{output}");
+        self.bench.say(line);
+        Ok(())
+    }
+
+    pub(crate) fn fails(&self, line: &str, phrase: &str) -> Result<()> {
+        let result = self.run(line);
+        ensure!(
+            result.as_ref().is_err_and(|error| error.to_string().contains(phrase)),
+            "`{line}`: {result:?}"
+        );
+        Ok(())
+    }
+}
+
+pub(crate) fn commands(bench: &'static Bench) -> Result<()> {
+    let plugin = &Plugin::install(bench)?;
+    bench.kubectl(&[
+        "create",
+        "secret",
+        "generic",
+        "ops-admin",
+        &format!("--from-literal=password={CONFIDENTIAL}"),
+    ])?;
+    let spec = format!(
+        "{{tls: {{}}, auth: {{rootPasswordSecretRef: {{name: ops-admin}}}}, recovery: {{detectionWindowSeconds: 3}}, \
+         storage: {{retention: {{onDelete: Delete}}}}, pod: {{env: [{{name: KEY, value: '{CONFIDENTIAL}'}}]}}}}"
+    );
+    let db = Cluster::create(bench, "ops", &spec)?;
+    db.wait_ready(3)?;
+    plugin.prints(&format!("ctl ops -- put key {CONFIDENTIAL}"), "OK")?;
+    inspect(plugin)?;
+    back_up_and_restore(plugin)?;
+    report(plugin)?;
+    change_members(plugin)?;
+    bench.kubectl(&["delete", "secret", "ops-admin"])?;
+    db.delete()
+}
+
+fn inspect(plugin: &Plugin) -> Result<()> {
+    let screen = plugin.run("status ops")?;
+    ensure!(screen.lines().count() <= 24 && screen.contains("LAG") && !screen.contains('\x1b'), "{screen}");
+    plugin.bench.say(screen);
+    ensure!(plugin.json("status ops")?["members"][2]["sizeBytes"].as_i64() > Some(0), "ops-2 has no size");
+    ensure!(plugin.run("ctl ops -- endpoint status --cluster")?.lines().count() == 3, "a member is missing");
+    plugin.fails("ctl ops -- get key --user=root:wrong", "authentication failed")?;
+    plugin.fails("ctl ops -- member add x --peer-urls=https://127.0.0.1:1", "operator")?;
+    plugin.fails("status missing", "KvorumCluster missing not found")?;
+    plugin.fails("status ops --as=nobody", "forbidden")?;
+    plugin.fails("promote ops", "spec.bootstrap.migrate")?;
+    plugin.prints("logs ops", "ops-2 INFO")?;
+    let completed = plugin.kubectl(&format!("__complete kvorum -n {NAMESPACE} replace ops o"))?;
+    ensure!(completed.starts_with("ops-0\nops-1\nops-2\n"), "{completed}");
+    Ok(())
+}
+
+fn back_up_and_restore(plugin: &Plugin) -> Result<()> {
+    let bench = plugin.bench;
+    bench.apply(
+        "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: saved}, \
+         spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}",
+    )?;
+    plugin.fails("backup ops", "has no KvorumBackupSchedule")?;
+    plugin.prints("backup ops --name=first --pvc=saved/ops --timeout=3m", "verified: revision 2")?;
+    plugin.prints("status ops", "(first)")?;
+    bench.apply_dry(&plugin.run("restore copy --backup=first --dry-run")?)?;
+    plugin.prints("restore copy --backup=first --replicas=1 --timeout=3m", "https://copy-client")?;
+    plugin.prints("ctl copy -- get key", CONFIDENTIAL)?;
+    Cluster { bench, name: "copy" }.delete()?;
+    bench.kubectl(&["delete", "kvb/first", "pvc/saved", "--wait=false"]).map(drop)
+}
+
+fn report(plugin: &Plugin) -> Result<()> {
+    let contents = plugin.json("report ops --file=report.tar.gz")?["contents"].to_string();
+    for file in ["cluster.json", "events.json", "logs/ops-1.log", "logs/kvorum-operator", "metrics/ops-2.txt"]
+    {
+        ensure!(contents.contains(file), "{file} is not in {contents}");
+    }
+    let all = plugin
+        .bench
+        .run(Command::new("tar").args(["-xzOf", "report.tar.gz"]).current_dir(&plugin.directory))?;
+    let leak = all.lines().find(|line| line.contains(CONFIDENTIAL) || line.contains("PRIVATE KEY"));
+    ensure!(leak.is_none() && all.contains("REDACTED"), "{leak:?}");
+    plugin.fails("report ops --file=report.tar.gz", "already exists")
+}
+
+fn change_members(plugin: &Plugin) -> Result<()> {
+    let (bench, moved) = (plugin.bench, plugin.json("move-leader ops")?);
+    ensure!(moved["leader"] != moved["previousLeader"], "{moved}");
+    bench.wait("the status shows the new leader", STEP, || {
+        Ok(plugin.json("status ops")?["leader"] == moved["leader"])
+    })?;
+    plugin.prints("replace ops ops-1 --timeout=3m", "Replaced ops-1")?;
+    plugin.fails("recover ops", "needs no recovery")?;
+    Lost { bench, name: "ops" }.lose(&[2, 3])?;
+    bench.wait("the status asks for a recovery", STEP * 2, || {
+        Ok(plugin.run("status ops")?.contains("kvorum recover ops"))
+    })?;
+    bench.say(plugin.run("status ops")?);
+    plugin.prints("recover ops --dry-run", "DATA MAY BE LOST")?;
+    plugin.fails("recover ops", "not a terminal")?;
+    plugin.fails("recover ops --confirm=other", "not the current plan")?;
+    let plan = text(&plugin.json("recover ops --dry-run")?["id"]);
+    plugin.prints(&format!("recover ops --confirm={plan} --timeout=3m"), "Recovered ops from ops-0")?;
+    plugin.prints("ctl ops -- get key", CONFIDENTIAL)
+}
