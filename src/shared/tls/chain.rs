@@ -28,7 +28,7 @@ pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
 
 /// The extended key usage that a certificate must allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Usage {
+pub enum Usage {
     Server,
     Client,
 }

@@ -18,7 +18,8 @@ use crate::reload::Reloading;
 use crate::trust::Trust;
 use crate::verifier::SkipVerification;
 use crate::{
-    AllowedNames, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket, Stream, Workers, explain,
+    AllowedNames, Bundle, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket, Stream, Workers,
+    explain,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +52,13 @@ struct Client {
     trust: Trust,
 }
 
+/// A connector equals only its clones.
+impl PartialEq for Connector {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.client, &other.client)
+    }
+}
+
 impl Connector {
     /// Loads the files, and fails if one is unusable. The system's CAs are loaded on first use.
     pub fn new(options: ClientOptions) -> Result<Connector, Error> {
@@ -59,6 +67,14 @@ impl Connector {
             false => Trust::load(options.ca.clone(), options.crl.clone(), options.allowed.clone())?,
         };
         let identity = options.identity.as_ref().map(KeyPairFiles::load).transpose()?;
+        Ok(Connector { client: Arc::new(Client { options, identity, trust }), workers: None })
+    }
+
+    /// Presents the bundle's certificate, and verifies every server for `server_name` with the bundle's CAs.
+    pub fn from_bundle(bundle: &Bundle, server_name: String) -> Result<Connector, Error> {
+        let [certificate, key, ca] = bundle.contents();
+        let options = ClientOptions { server_name: Some(server_name), ..ClientOptions::default() };
+        let (identity, trust) = (Some(Reloading::fixed([certificate, key])?), Trust::fixed(ca)?);
         Ok(Connector { client: Arc::new(Client { options, identity, trust }), workers: None })
     }
 

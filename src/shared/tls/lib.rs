@@ -5,6 +5,7 @@
 //! Sessions are never resumed, because a resumed session would skip the CA and CRL checks.
 
 mod acceptor;
+mod bundle;
 mod chain;
 mod connector;
 mod error;
@@ -21,15 +22,20 @@ mod verifier;
 mod workers;
 
 pub use acceptor::{Acceptor, ServerOptions};
+pub use bundle::{Bundle, BundleError, Verified};
+pub use chain::Usage;
 pub use connector::{ClientOptions, Connector};
 pub use error::{Error, explain};
 pub use key_pair::KeyPairFiles;
 pub use names::{AllowedNames, CertificateNames};
 pub use protocols::{Protocol, Protocols};
-pub use reload::FileStatus;
+pub use reload::{FileStatus, digest};
 pub use self_signed::ensure_self_signed;
 pub use stream::{Socket, Stream};
 pub use workers::Workers;
+
+/// The route at which a member reports the [`digest`] of each TLS file in use, as a JSON object by path.
+pub const DIGESTS_PATH: &str = "/kvorum/tls";
 
 /// A request extension that is present if the client's certificate was verified.
 #[derive(Clone, Debug, PartialEq, Eq)]

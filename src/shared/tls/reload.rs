@@ -23,6 +23,17 @@ pub struct FileStatus {
     pub error: Option<Error>,
     /// When the contents in use expire, in Unix seconds.
     pub not_after: Option<i64>,
+    /// The [`digest`] of the contents in use. `None` while the file is unusable.
+    pub digest: Option<String>,
+}
+
+/// Returns the SHA-256 hash of a file's contents in hexadecimal.
+pub fn digest(contents: &[u8]) -> String {
+    ring::digest::digest(&ring::digest::SHA256, contents)
+        .as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// The contents of a file. It is not `Debug` because it may hold a private key.
@@ -67,6 +78,8 @@ pub(crate) trait FromFiles<const N: usize>: Sized {
 /// The last usable value of `N` files.
 pub(crate) struct Reloading<T, const N: usize = 1> {
     paths: [PathBuf; N],
+    /// The value came from memory, and `paths` are only labels.
+    is_fixed: bool,
     state: Mutex<State<T>>,
 }
 
@@ -80,13 +93,24 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
     pub(crate) fn load(paths: [PathBuf; N]) -> Result<Self, Error> {
         let last_read = Self::read(&paths);
         let value = Self::parse(&last_read)?;
-        Ok(Self { paths, state: Mutex::new(State { last_read, value, error: None }) })
+        Ok(Self { paths, is_fixed: false, state: Mutex::new(State { last_read, value, error: None }) })
+    }
+
+    /// Returns a value that never reloads.
+    pub(crate) fn fixed(files: [Contents; N]) -> Result<Self, Error> {
+        let paths = files.each_ref().map(|file| file.path.clone());
+        let last_read = Ok(files.into());
+        let value = Self::parse(&last_read)?;
+        Ok(Self { paths, is_fixed: true, state: Mutex::new(State { last_read, value, error: None }) })
     }
 
     /// Rereads the files and returns the value to use. Each change is logged once.
     pub(crate) fn get(&self) -> Arc<T> {
         // Reading under the lock keeps an older read from replacing a newer one.
         let mut state = self.state.lock();
+        if self.is_fixed {
+            return Arc::clone(&state.value);
+        }
         let read = Self::read(&self.paths);
         if read != state.last_read {
             let file = self.paths[0].display();
@@ -104,7 +128,10 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
 
     pub(crate) fn status(&self) -> FileStatus {
         let not_after = self.get().not_after();
-        FileStatus { path: self.paths[0].clone(), error: self.state.lock().error.clone(), not_after }
+        let state = self.state.lock();
+        let in_use = state.last_read.as_ref().ok().filter(|_| state.error.is_none());
+        let digest = in_use.map(|files| digest(&files[0].bytes));
+        FileStatus { path: self.paths[0].clone(), error: state.error.clone(), not_after, digest }
     }
 
     fn read(paths: &[PathBuf; N]) -> Result<Vec<Contents>, Error> {

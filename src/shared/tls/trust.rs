@@ -39,6 +39,10 @@ impl Trust {
         })
     }
 
+    pub(crate) fn fixed(ca: Contents) -> Result<Trust, Error> {
+        Ok(Trust { roots: Some(Reloading::fixed([ca])?), ..Trust::default() })
+    }
+
     /// Returns a verifier for one handshake.
     pub(crate) fn verifier(&self) -> Result<Arc<Verifier>, Error> {
         Ok(Arc::new(Verifier {
