@@ -1,0 +1,183 @@
+//! Turning TLS on and off, and planning with broken certificates.
+
+use kvorum_api::{ConditionReason, ConditionType, OperationKind, TlsSpec};
+use kvorum_core::feature::FeatureLevel;
+
+use super::model::World;
+use crate::observed::{Answer, Observed};
+use crate::plan::plan;
+use crate::reason::Reason;
+use crate::step::{Plan, Step};
+use crate::tls::{TlsFault, TlsMode, is_https};
+use crate::validate::as_valid;
+
+fn cluster(replicas: i32, tls: bool) -> World {
+    let mut world = World::new(replicas);
+    (world.default_release.minor, world.feature_level) = (2, FeatureLevel(1));
+    set_tls(&mut world, tls);
+    world.settle();
+    world
+}
+
+fn set_tls(world: &mut World, tls: bool) {
+    world.spec.tls = tls.then(TlsSpec::default);
+}
+
+/// Runs up to `limit` reconciles, and returns whether the cluster settled. Every step is first lost to an
+/// operator crash or half performed. Each member must serve its peer URL and be able to dial all others.
+fn run(world: &mut World, limit: usize) -> bool {
+    (0..limit).any(|_| {
+        let _ = world.pass(0.4, false);
+        let plan = world.pass(1.0, true);
+        for (name, process) in world.processes.iter() {
+            let is_connected = match process.settings.tls().mode {
+                TlsMode::Off => !world.list.iter().any(is_https),
+                TlsMode::Permissive => true,
+                TlsMode::Strict => {
+                    world.list.iter().filter(|listed| listed.name == name.to_string()).all(is_https)
+                }
+            };
+            assert!(is_connected, "{name} is partitioned after: {}", plan.step);
+        }
+        world.advance_all();
+        plan.reason == Reason::AsSpecified
+    })
+}
+
+fn assert_converges(world: &mut World, tls: bool) {
+    assert!(run(world, 300), "{:?}", world.status.operation);
+    let mode = if tls { TlsMode::Strict } else { TlsMode::Off };
+    assert!(world.processes.values().all(|process| process.settings.tls().mode == mode));
+    assert!(world.list.iter().all(|listed| is_https(listed) == tls));
+    assert_eq!(world.status.endpoints[0].starts_with("https://db-client.prod.svc"), tls);
+    assert_eq!(world.status.tls.is_some(), tls);
+}
+
+#[test]
+fn a_change_can_be_interrupted_at_any_step() {
+    let interruptions: [fn(&mut World); 4] = [
+        |world| set_tls(world, world.spec.tls.is_none()),
+        |world| world.spec.replicas += 1,
+        |world| world.processes.clear(),
+        |world| *world.status = Default::default(),
+    ];
+    for (replicas, enable) in [1, 2, 3].into_iter().flat_map(|replicas| [(replicas, true), (replicas, false)])
+    {
+        let mut world = cluster(replicas, !enable);
+        set_tls(&mut world, enable);
+        for _ in 0..100 {
+            if run(&mut world, 1) {
+                break;
+            }
+            for interrupt in interruptions {
+                let mut world = world.clone();
+                interrupt(&mut world);
+                let tls = world.spec.tls.is_some();
+                assert_converges(&mut world, tls);
+            }
+        }
+        assert_converges(&mut world, enable);
+    }
+}
+
+#[test]
+fn retained_volumes_are_adopted_with_or_without_tls() {
+    for (before, after) in [(true, true), (true, false), (false, true)] {
+        let mut world = cluster(3, before);
+        world.processes.clear();
+        (*world.status, world.uid) = (Default::default(), "second".to_owned());
+        set_tls(&mut world, after);
+        run(&mut world, 4);
+        if before && after {
+            assert!(world.processes.values().all(|process| process.settings.tls().mode == TlsMode::Strict));
+        }
+        assert_converges(&mut world, after);
+    }
+}
+
+#[test]
+fn a_cluster_at_level_zero_waits() {
+    let mut world = World::settled(3);
+    set_tls(&mut world, true);
+    world.settle();
+    assert!(world.processes.values().all(|process| process.settings.tls().mode.is_off()));
+    let condition =
+        world.status.conditions.iter().find(|condition| condition.kind == ConditionType::TLSReady);
+    assert!(condition.unwrap().message.contains("needs feature level 1"));
+}
+
+fn plan_with(world: &World, change: impl FnOnce(&mut Observed)) -> Plan {
+    let mut observed = world.observe();
+    change(&mut observed);
+    plan(&as_valid(&observed), &observed, &[])
+}
+
+fn expire(observed: &mut Observed) {
+    observed.tls.fault =
+        Some(TlsFault { reason: ConditionReason::CertificateExpired, message: "expired".into() });
+    (observed.tls.is_unusable, observed.tls.is_deployed) = (true, true);
+}
+
+fn fail_handshake(observed: &mut Observed) {
+    let detail = "invalid peer certificate: Expired".to_owned();
+    observed.answers.insert(observed.member(2), Answer::Silent { detail });
+}
+
+#[test]
+fn certificate_faults_never_replace_a_member() {
+    let mut world = cluster(3, true);
+    let member = world.name(2);
+    world.cut_off.insert(member.clone());
+    world.settle();
+    world.now += jiff::SignedDuration::from_hours(1);
+    assert_eq!(plan_with(&world, |_| {}).operation, Some(OperationKind::Replace));
+    for plan in [
+        plan_with(&world, expire),
+        plan_with(&world, fail_handshake),
+        plan_with(&world, |observed| observed.tls.outdated.extend([member.clone()])),
+    ] {
+        assert!(plan.step == Step::Nothing && plan.operation != Some(OperationKind::Replace), "{plan:?}");
+    }
+    world.processes.remove(&member);
+    assert!(matches!(plan_with(&world, expire).step, Step::Start(_)), "a deleted Pod is still recreated");
+}
+
+#[test]
+fn certificate_faults_block_recovery() {
+    let mut world = cluster(3, true);
+    world.processes.retain(|name, _| name.ordinal() == 2);
+    world.disks.retain(|name, _| name.ordinal() == 2);
+    world.settle();
+    world.now += jiff::SignedDuration::from_hours(1);
+    assert_eq!(plan_with(&world, |_| {}).operation, Some(OperationKind::Recover));
+    for fault in [expire, fail_handshake] {
+        assert!(matches!(plan_with(&world, fault).reason, Reason::Certificates { .. }));
+    }
+}
+
+#[test]
+fn no_member_starts_with_unusable_certificates() {
+    let (mut new, mut running) = (World::new(3), cluster(3, false));
+    set_tls(&mut new, true);
+    assert_eq!(plan_with(&new, expire).step, Step::Nothing);
+    set_tls(&mut running, true);
+    let mut observed = running.observe();
+    expire(&mut observed);
+    assert!(as_valid(&observed).settings.tls().mode.is_off());
+}
+
+#[test]
+fn invalid_specs_name_the_field() {
+    let secrets = "secrets: {peerSecretName: a, serverSecretName: b, clientSecretName: c}";
+    for (tls, error) in [
+        ("dnsNames: ['*.ok.example', 'Db_1']", "spec.tls.dnsNames contains Db_1"),
+        ("ipAddresses: ['::1', 10.0.0.256]", "spec.tls.ipAddresses contains 10.0.0.256"),
+        ("caValidityDays: 400", "so 1095 or more"),
+        (&format!("{secrets}, certManager: {{issuerRef: {{name: ca}}}}"), "both certManager and secrets"),
+    ] {
+        let header = "apiVersion: kvorum.dev/v1alpha1\nkind: KvorumCluster\nmetadata: {name: db}";
+        let invalid =
+            crate::validate::document(&format!("{header}\nspec: {{tls: {{{tls}}}}}"), None).unwrap_err();
+        assert!(invalid.to_string().contains(error), "{invalid}");
+    }
+}

@@ -1,0 +1,58 @@
+//! Moves peer URLs between `http` and `https`, and holds back steps that are unsafe without valid certificates.
+
+use std::time::Duration;
+
+use kvorum_api::OperationKind;
+
+use super::action::{act, wait};
+use super::roster::{Roster, Seat};
+use crate::observed::Observed;
+use crate::reason::Reason;
+use crate::step::{Plan, Step};
+use crate::tls::{TlsMode, handshake_error, is_https, with_scheme};
+use crate::validate::Validated;
+
+/// Not every fix causes a watch event, for example installing cert-manager.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// Updates one peer URL once all members serve both schemes.
+pub(super) fn update_peer_url(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
+    let is_permissive = |seat: &Seat<'_>| {
+        seat.healthy()
+            && seat.process.is_some_and(|process| process.settings.tls().mode == TlsMode::Permissive)
+    };
+    if validated.settings.tls().mode != TlsMode::Permissive || !roster.seats.iter().all(is_permissive) {
+        return None;
+    }
+    let enable = validated.spec.tls.is_some();
+    // An unmanaged member has no certificate to dial with.
+    if enable && !roster.foreign.is_empty() {
+        return None;
+    }
+    let seat = roster.seats.iter().find(|seat| is_https(seat.listed) != enable)?;
+    let peer_url = with_scheme(&roster.observed.addressing.peer_url(&seat.name), enable);
+    let step = Step::UpdatePeerUrl { member: seat.name.clone(), id: seat.listed.id, peer_url };
+    Some(act(step, Reason::TlsChanged { enable }, OperationKind::Roll, Some(&seat.name)))
+}
+
+/// Replaces `plan` with a wait if a certificate problem makes healthy members look failed.
+pub(super) fn guard(validated: &Validated, observed: &Observed, plan: Plan) -> Plan {
+    if validated.settings.tls().mode.is_off() || validated.spec.hibernate {
+        return plan;
+    }
+    let view = &observed.tls;
+    let is_recovery = plan.operation == Some(OperationKind::Recover);
+    let detail = match &plan.step {
+        Step::Apply { .. } => None,
+        // If only the client certificate has expired, members still serve and their Pods must be recreated.
+        Step::Start(_) if view.is_deployed && !is_recovery => None,
+        _ if view.is_unusable => view.fault.as_ref().map(|fault| fault.message.clone()),
+        _ if is_recovery => observed.answers.keys().find_map(|member| {
+            Some(format!("the TLS handshake with {member} failed: {}", handshake_error(observed, member)?))
+        }),
+        _ => None,
+    };
+    let Some(detail) = detail else { return plan };
+    let operation = plan.operation.filter(|kind| matches!(kind, OperationKind::Form | OperationKind::Wake));
+    Plan { check_again_after: RETRY_AFTER, ..wait(Reason::Certificates { detail }, None, operation, None) }
+}

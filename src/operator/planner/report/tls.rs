@@ -1,0 +1,97 @@
+//! `status.endpoints`, `status.tls` and the TLSReady condition.
+
+use kvorum_api::{ConditionReason, ConditionStatus, MemberRole, MemberStatus, TlsStatus};
+
+use super::Verdict;
+use crate::feature::cluster_level;
+use crate::names::{Addressing, CLIENT_PORT, MemberName};
+use crate::observed::Observed;
+use crate::tls::{
+    FEATURE_LEVEL, TlsMode, client_secret_name, handshake_error, is_in_use, staged, with_scheme,
+};
+
+/// Returns the client URLs. The scheme changes once every member serves the new one.
+pub(super) fn endpoints(observed: &Observed, members: &[MemberStatus]) -> Vec<String> {
+    let https = match observed.spec.tls {
+        Some(_) => modes(observed).all(|mode| !mode.is_off()),
+        None => modes(observed).any(|mode| mode == TlsMode::Strict),
+    };
+    let cluster = &observed.cluster.name;
+    let urls = match &observed.addressing {
+        Addressing::Service { namespace, .. } => {
+            vec![format!("{cluster}-client.{namespace}.svc:{CLIENT_PORT}")]
+        }
+        loopback @ Addressing::Loopback { .. } => {
+            let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
+            voters
+                .filter_map(|member| Some(loopback.client_url(&MemberName::parse(cluster, &member.name)?)))
+                .collect()
+        }
+    };
+    urls.iter().map(|url| with_scheme(url, https)).collect()
+}
+
+/// Returns the modes of the existing Pods and of the next one.
+fn modes(observed: &Observed) -> impl Iterator<Item = TlsMode> {
+    observed.processes.values().map(|process| process.settings.tls().mode).chain([staged(observed).mode])
+}
+
+pub(super) fn status(observed: &Observed) -> Option<TlsStatus> {
+    is_in_use(observed).then(|| TlsStatus {
+        client_secret_name: Some(client_secret_name(&observed.cluster.name)),
+        certificates: observed.tls.certificates.clone(),
+    })
+}
+
+/// Returns `None` for a cluster without TLS.
+pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
+    if !is_in_use(observed) {
+        return None;
+    }
+    let fault = observed.tls.fault.clone().map(|fault| (fault.reason, fault.message));
+    let problem = fault.or_else(|| failed_handshake(observed)).or_else(|| transition(observed));
+    Some(match (problem, &observed.tls.rotation) {
+        (Some((reason, message)), _) => (ConditionStatus::False, reason, message),
+        (None, Some(progress)) => (ConditionStatus::True, ConditionReason::RotatingCA, progress.clone()),
+        (None, None) => (
+            ConditionStatus::True,
+            ConditionReason::CertificatesValid,
+            "all certificates are valid".to_owned(),
+        ),
+    })
+}
+
+/// Returns the Degraded condition if certificates block the operator.
+pub(super) fn degraded(observed: &Observed) -> Option<Verdict> {
+    let fault =
+        observed.tls.fault.as_ref().filter(|fault| observed.tls.is_unusable && is_warning(fault.reason))?;
+    Some((ConditionStatus::True, fault.reason, fault.message.clone()))
+}
+
+pub(super) fn is_warning(reason: ConditionReason) -> bool {
+    use ConditionReason::{CertificateExpired, CertificateExpiring, CertificateInvalid, CertificateMissing};
+    matches!(reason, CertificateExpired | CertificateExpiring | CertificateInvalid | CertificateMissing)
+}
+
+fn failed_handshake(observed: &Observed) -> Option<(ConditionReason, String)> {
+    let member = observed.answers.keys().find(|member| handshake_error(observed, member).is_some())?;
+    let message =
+        format!("{member} has not loaded the current certificates; if this lasts, check its kubelet");
+    Some((ConditionReason::CertificatePending, message))
+}
+
+fn transition(observed: &Observed) -> Option<(ConditionReason, String)> {
+    if observed.spec.tls.is_none() {
+        return Some((ConditionReason::DisablingTLS, "spec.tls is not set; turning TLS off".to_owned()));
+    }
+    let message = match staged(observed).mode {
+        _ if modes(observed).all(|mode| mode == TlsMode::Strict) => return None,
+        TlsMode::Off if cluster_level(observed).is_some_and(|level| level < FEATURE_LEVEL) => {
+            "spec.tls needs feature level 1; upgrade all members to Kvorum 0.2 and unset spec.featureLevel"
+        }
+        TlsMode::Off => "waiting for a running cluster with quorum and no unmanaged members",
+        TlsMode::Permissive => "step 1 of 2: enabling TLS alongside plaintext",
+        TlsMode::Strict => "step 2 of 2: disabling plaintext",
+    };
+    Some((ConditionReason::EnablingTLS, message.to_owned()))
+}

@@ -1,0 +1,119 @@
+//! The operator's own CAs: one for peers, and one for servers and clients. All keys are ECDSA P-256.
+
+use kvorum_api::TlsSpec;
+use kvorum_tls::{Bundle, Usage};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose,
+};
+use time::OffsetDateTime;
+
+use super::profile::{DAY, Profile, Role};
+use crate::platform::{Secret, SecretData};
+
+/// Certificates start this many seconds in the past, to tolerate clock skew.
+const BACKDATE: i64 = 3600;
+
+/// The key that records `spec.tls.caGeneration`.
+const GENERATION: &str = "generation";
+
+/// The contents of the CA Secret.
+pub(super) struct Authorities {
+    peer: Bundle,
+    client: Bundle,
+    generation: i32,
+}
+
+impl Authorities {
+    /// Returns the stored CAs, or new ones if they are missing, invalid or due for rotation.
+    pub(super) fn renew(
+        stored: Option<&Secret>,
+        cluster: &str,
+        spec: &TlsSpec,
+        now: i64,
+    ) -> Result<Self, rcgen::Error> {
+        let text = |key: &str| stored.and_then(|secret| secret.text(key)).unwrap_or_default().to_owned();
+        let generation = text(GENERATION).parse().unwrap_or(0);
+        let lifetime = i64::from(spec.ca_validity_days) * DAY;
+        let renew = |name: &str| {
+            let ca = text(&format!("{name}-ca.crt"));
+            let stored = Bundle { certificate: ca.clone(), key: text(&format!("{name}-ca.key")), ca };
+            let is_fresh = stored.verify(&[], now).is_ok_and(|ca| ca.not_after - now > lifetime / 3);
+            match is_fresh && spec.ca_generation <= generation {
+                true => Ok(stored),
+                false => new_ca(&format!("{cluster} {name} CA"), now, lifetime),
+            }
+        };
+        Ok(Self { peer: renew("peer")?, client: renew("client")?, generation: spec.ca_generation })
+    }
+
+    pub(super) fn to_data(&self) -> SecretData {
+        let entries = [
+            ("peer-ca.crt", &self.peer.certificate),
+            ("peer-ca.key", &self.peer.key),
+            ("client-ca.crt", &self.client.certificate),
+            ("client-ca.key", &self.client.key),
+            (GENERATION, &self.generation.to_string()),
+        ];
+        entries.map(|(key, value)| (key.to_owned(), value.clone().into_bytes())).into()
+    }
+
+    /// Returns `current` if it matches `profile` and is not due for renewal. Otherwise issues a certificate.
+    pub(super) fn issue(
+        &self,
+        profile: &Profile,
+        current: Option<&Bundle>,
+        spec: &TlsSpec,
+        now: i64,
+    ) -> Result<Bundle, rcgen::Error> {
+        let ca = if profile.role == Role::Peer { &self.peer } else { &self.client };
+        let lifetime = i64::from(spec.certificate_validity_days) * DAY;
+        let is_fresh = |bundle: &Bundle| {
+            bundle.verify(profile.role.usages(), now).is_ok_and(|issued| {
+                issued.names == profile.names
+                    && issued.not_after - issued.not_before == lifetime + BACKDATE
+                    && issued.not_after - now > lifetime / 3
+            })
+        };
+        if let Some(current) = current.map(|current| current.with_ca(&ca.certificate)).filter(is_fresh) {
+            return Ok(current);
+        }
+        let mut params =
+            params(&profile.names.common_name, profile.names.alternative_names(), now, lifetime)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages.extend(profile.role.usages().iter().map(|usage| match usage {
+            Usage::Server => ExtendedKeyUsagePurpose::ServerAuth,
+            Usage::Client => ExtendedKeyUsagePurpose::ClientAuth,
+        }));
+        let issuer = Issuer::from_ca_cert_pem(&ca.certificate, KeyPair::from_pem(&ca.key)?)?;
+        let key = KeyPair::generate()?;
+        let certificate = params.signed_by(&key, &issuer)?.pem();
+        Ok(Bundle { certificate, key: key.serialize_pem(), ca: ca.certificate.clone() })
+    }
+}
+
+fn new_ca(name: &str, now: i64, lifetime: i64) -> Result<Bundle, rcgen::Error> {
+    // Some TLS libraries try only the first trusted CA with a matching subject.
+    let mut params = params(&format!("{name} {:08x}", rand::random::<u32>()), Vec::new(), now, lifetime)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let key = KeyPair::generate()?;
+    let certificate = params.self_signed(&key)?.pem();
+    Ok(Bundle { ca: certificate.clone(), certificate, key: key.serialize_pem() })
+}
+
+fn params(
+    common_name: &str,
+    hosts: Vec<String>,
+    now: i64,
+    lifetime: i64,
+) -> Result<CertificateParams, rcgen::Error> {
+    let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| rcgen::Error::Time);
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    (params.not_before, params.not_after) = (time(now - BACKDATE)?, time(now + lifetime)?);
+    Ok(params)
+}

@@ -1,0 +1,88 @@
+//! The contents of the member Secret, from which the client Secrets are derived.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvorum_tls::Bundle;
+use serde::{Deserialize, Serialize};
+
+use super::profile::Role;
+use super::rotation::{Deployed, Phase};
+use crate::platform::{Secret, SecretData};
+
+const STATE: &str = "state.json";
+
+/// The keys of a `kubernetes.io/tls` Secret.
+pub(super) const TLS_KEYS: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
+
+/// All deployed certificates. They share a Secret with their rotation state, so that every step is atomic.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Deployment {
+    /// Has an entry for every role.
+    pub(super) roles: BTreeMap<Role, Deployed>,
+    /// The users that may have a certificate Secret.
+    pub(super) users: BTreeSet<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    phases: BTreeMap<Role, Phase>,
+    users: BTreeSet<String>,
+}
+
+impl Deployment {
+    /// Returns `None` if the Secret is incomplete or is not the operator's.
+    pub(super) fn parse(secret: &Secret) -> Option<Deployment> {
+        let state: State = serde_json::from_str(secret.text(STATE).filter(|_| secret.managed)?).ok()?;
+        let roles = Role::ALL.into_iter().map(|role| {
+            let bundle = read_bundle(secret, keys(role)).ok()?;
+            Some((role, Deployed { bundle, phase: *state.phases.get(&role)? }))
+        });
+        Some(Deployment { roles: roles.collect::<Option<_>>()?, users: state.users })
+    }
+
+    pub(super) fn to_data(&self) -> SecretData {
+        let phases = self.roles.iter().map(|(role, deployed)| (*role, deployed.phase)).collect();
+        let state = serde_json::to_vec(&State { phases, users: self.users.clone() }).unwrap_or_default();
+        let files = self.roles.iter().flat_map(|(role, deployed)| bundle_data(&deployed.bundle, keys(*role)));
+        files.chain([(STATE.to_owned(), state)]).collect()
+    }
+
+    pub(super) fn bundle(&self, role: Role) -> &Bundle {
+        &self.roles[&role].bundle
+    }
+
+    /// Returns what a client needs: the client key pair and the server's CAs.
+    pub(super) fn for_clients(&self) -> Bundle {
+        self.bundle(Role::Client).with_ca(&self.bundle(Role::Server).ca)
+    }
+
+    pub(super) fn is_rotating(&self) -> bool {
+        self.roles.values().any(|deployed| deployed.phase != Phase::Stable)
+    }
+
+    /// Returns whether a member's `/kvorum/tls` response matches this deployment.
+    pub(super) fn is_loaded(&self, digests: &BTreeMap<String, String>) -> bool {
+        let data = self.to_data();
+        let checks = digests.iter().filter_map(|(path, digest)| {
+            Some(kvorum_tls::digest(data.get(path.rsplit('/').next()?)?) == *digest)
+        });
+        checks.min().unwrap_or(false)
+    }
+}
+
+fn keys(role: Role) -> [String; 3] {
+    [".crt", ".key", "-ca.crt"].map(|suffix| format!("{}{suffix}", role.name()))
+}
+
+/// Reads the certificate, key and CAs under `keys`, or returns the first key that is missing or empty.
+pub(super) fn read_bundle<K: AsRef<str>>(secret: &Secret, keys: [K; 3]) -> Result<Bundle, K> {
+    let [certificate, key, ca] =
+        keys.map(|key| secret.text(key.as_ref()).filter(|pem| !pem.is_empty()).map(str::to_owned).ok_or(key));
+    Ok(Bundle { certificate: certificate?, key: key?, ca: ca? })
+}
+
+pub(super) fn bundle_data(bundle: &Bundle, keys: [impl Into<String>; 3]) -> SecretData {
+    let values = [&bundle.certificate, &bundle.key, &bundle.ca].map(|pem| pem.clone().into_bytes());
+    keys.map(Into::into).into_iter().zip(values).collect()
+}

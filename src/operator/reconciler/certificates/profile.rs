@@ -1,0 +1,157 @@
+//! The certificates that a cluster needs, and the checks that each must pass.
+
+use kvorum_api::{ConditionReason, TlsSpec};
+use kvorum_planner::tls::TlsFault;
+use kvorum_tls::{Bundle, BundleError, CertificateNames, Usage, Verified};
+use serde::{Deserialize, Serialize};
+
+use crate::build::client_name;
+use crate::names::Addressing;
+use crate::observed::Observed;
+use crate::platform::kubernetes::dns::CLUSTER_DOMAIN;
+
+pub(super) const DAY: i64 = 86_400;
+
+/// The purpose of a certificate. Each role has its own trusted CAs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Role {
+    Peer,
+    Server,
+    Client,
+}
+
+impl Role {
+    pub(super) const ALL: [Role; 3] = [Role::Peer, Role::Server, Role::Client];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Role::Peer => "peer",
+            Role::Server => "server",
+            Role::Client => "client",
+        }
+    }
+
+    pub(super) fn usages(self) -> &'static [Usage] {
+        match self {
+            Role::Peer => &[Usage::Server, Usage::Client],
+            Role::Server => &[Usage::Server],
+            Role::Client => &[Usage::Client],
+        }
+    }
+}
+
+/// A description of one certificate.
+pub(super) struct Profile {
+    pub(super) role: Role,
+    /// The prefix of its resource names, such as `db-peer`.
+    pub(super) name: String,
+    /// The names to request.
+    pub(super) names: CertificateNames,
+    /// The hosts that a certificate from any source must be valid for.
+    required: Vec<String>,
+}
+
+impl Profile {
+    pub(super) fn of(role: Role, observed: &Observed, spec: &TlsSpec) -> Profile {
+        let name = format!("{}-{}", observed.cluster.name, role.name());
+        let (required, optional) = match role {
+            Role::Peer => peer_hosts(observed, spec),
+            Role::Server => server_hosts(observed, spec),
+            Role::Client => Default::default(),
+        };
+        let mut hosts = [required.clone(), optional].concat();
+        hosts.sort();
+        hosts.dedup();
+        let mut names = CertificateNames { common_name: name.clone(), ..CertificateNames::default() };
+        for host in hosts {
+            match host.parse::<std::net::IpAddr>() {
+                Ok(address) => names.ip_addresses.push(address.to_canonical()),
+                Err(_) => names.dns_names.push(host),
+            }
+        }
+        Profile { role, name, names, required }
+    }
+
+    /// Describes the client certificate of a user in `spec.auth`.
+    pub(super) fn of_user(cluster: &str, user: &str) -> Profile {
+        Profile {
+            role: Role::Client,
+            name: kvorum_planner::auth::user_secret_name(cluster, user),
+            names: CertificateNames { common_name: user.to_owned(), ..CertificateNames::default() },
+            required: Vec::new(),
+        }
+    }
+
+    /// Checks a certificate that was read from `secret`.
+    pub(super) fn check(&self, secret: &str, bundle: &Bundle, now: i64) -> Result<(), TlsFault> {
+        let names = verify(self.role, secret, bundle, now)?.names;
+        let problem = match self.required.iter().find(|host| !names.is_valid_for(host)) {
+            Some(host) => format!("tls.crt is not valid for {host}; add that subject alternative name"),
+            None if self.role == Role::Client && names.common_name == "root" => {
+                "its common name is root, which would give every application full access; use another name"
+                    .to_owned()
+            }
+            None => return Ok(()),
+        };
+        Err(fault(ConditionReason::CertificateInvalid, self.role, secret, &problem))
+    }
+}
+
+/// Returns the required and the optional hosts.
+fn peer_hosts(observed: &Observed, spec: &TlsSpec) -> (Vec<String>, Vec<String>) {
+    let (mut required, mut optional) = (spec.peer_dns_names.clone(), Vec::new());
+    let (members, srv) = (member_hosts(observed), observed.spec.bootstrap.srv.as_ref());
+    let domain = srv.and_then(|srv| srv.domain.as_ref());
+    optional.extend(domain.map(|domain| format!("*.{}", domain.trim_end_matches('.').to_lowercase())));
+    if matches!(observed.addressing, Addressing::Service { .. }) {
+        // The SRV records of the headless Service have fully qualified targets.
+        let list = if srv.is_some() && domain.is_none() { &mut required } else { &mut optional };
+        list.push(format!("{members}.{}", *CLUSTER_DOMAIN));
+    }
+    required.push(members);
+    (required, optional)
+}
+
+fn server_hosts(observed: &Observed, spec: &TlsSpec) -> (Vec<String>, Vec<String>) {
+    let mut required = vec![member_hosts(observed)];
+    let mut optional = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
+    if let Addressing::Service { namespace, .. } = &observed.addressing {
+        let service = client_name(&observed.cluster.name);
+        required.push(format!("{service}.{namespace}.svc"));
+        optional.extend(required.iter().map(|host| format!("{host}.{}", *CLUSTER_DOMAIN)));
+        optional.extend([format!("{service}.{namespace}"), service]);
+    }
+    required.extend(spec.dns_names.iter().chain(&spec.ip_addresses).cloned());
+    (required, optional)
+}
+
+/// Returns a name that covers all present and future members.
+fn member_hosts(observed: &Observed) -> String {
+    match &observed.addressing {
+        Addressing::Service { service, namespace } => format!("*.{service}.{namespace}.svc"),
+        loopback @ Addressing::Loopback { .. } => loopback.host(&observed.member(0)),
+    }
+}
+
+pub(super) fn verify(role: Role, secret: &str, bundle: &Bundle, now: i64) -> Result<Verified, TlsFault> {
+    bundle.verify(role.usages(), now).map_err(|error| match error {
+        BundleError::Expired(_) => {
+            fault(ConditionReason::CertificateExpired, role, secret, &format!("{error}; renew it"))
+        }
+        BundleError::Invalid(_) => {
+            fault(ConditionReason::CertificateInvalid, role, secret, &error.to_string())
+        }
+    })
+}
+
+/// Returns whether the certificate or its CA expires within a fifth of the certificate's lifetime, and within
+/// 30 days. Automatic renewal happens well before that.
+pub(super) fn is_expiring(certificate: &Verified, now: i64) -> bool {
+    let margin = ((certificate.not_after - certificate.not_before) / 5).min(30 * DAY);
+    certificate.not_after.min(certificate.ca_not_after) - now < margin
+}
+
+pub(super) fn fault(reason: ConditionReason, role: Role, secret: &str, problem: &str) -> TlsFault {
+    TlsFault { reason, message: format!("{} certificate in Secret {secret}: {problem}", role.name()) }
+}

@@ -1,0 +1,141 @@
+//! Reads and writes Secrets. A write never replaces a Secret that the operator did not create.
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{self as core, Pod};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ObjectMeta, Patch, Preconditions};
+use serde_json::json;
+
+use super::api_server::post_params;
+use super::secret_cache::SecretCache;
+use super::{Kubernetes, failed};
+use crate::build::{self, CLUSTER_LABEL};
+use crate::observed::Identity;
+use crate::platform::secret::check_name;
+use crate::platform::{PlatformError, Secret, SecretData};
+
+/// The annotation of a Pod that records the last update of a Secret that it mounts.
+const SECRET_VERSION: &str = "kvorum.dev/secret-version";
+
+impl Kubernetes {
+    fn secret_cache(&self) -> &SecretCache {
+        self.secrets.get_or_init(|| self.server.secrets.open(self.server.client(), &self.namespace))
+    }
+
+    pub(super) async fn secret_object(&self, name: &str) -> Result<Option<core::Secret>, PlatformError> {
+        check_name(name)?;
+        self.secret_cache()
+            .get(&self.name, name)
+            .await
+            .map_err(|error| failed(format!("read Secret {name}"), error))
+    }
+
+    pub(super) async fn get_secret(&self, name: &str) -> Result<Option<Secret>, PlatformError> {
+        Ok(self.secret_object(name).await?.map(|secret| Secret {
+            version: secret.resource_version().unwrap_or_default(),
+            managed: self.manages(&secret),
+            data: secret.data.into_iter().flatten().map(|(key, value)| (key, value.0)).collect(),
+        }))
+    }
+
+    /// Goes by labels, because orphaning and restoring from a backup remove owner references.
+    pub(super) fn manages(&self, object: &impl ResourceExt) -> bool {
+        let ours = build::labels(&self.name);
+        [CLUSTER_LABEL, "app.kubernetes.io/managed-by"]
+            .iter()
+            .all(|label| object.labels().get(*label) == ours.get(*label))
+    }
+
+    pub(super) fn owned_metadata(&self, owner: &Identity, name: &str) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name.to_owned()),
+            labels: Some(build::labels(&self.name)),
+            owner_references: Some(vec![build::owner(&owner.name, &owner.uid)]),
+            ..ObjectMeta::default()
+        }
+    }
+
+    /// Makes the cluster the owner of `object`, and returns whether that changed it.
+    pub(super) async fn adopt(
+        &self,
+        owner: &Identity,
+        object: &mut impl ResourceExt,
+    ) -> Result<bool, PlatformError> {
+        if object.owner_references().iter().any(|reference| reference.uid == owner.uid) {
+            return Ok(false);
+        }
+        self.check_is_live(Some(owner.uid.clone())).await?;
+        *object.owner_references_mut() = vec![build::owner(&owner.name, &owner.uid)];
+        Ok(true)
+    }
+
+    pub(super) async fn put_secret(
+        &self,
+        owner: &Identity,
+        name: &str,
+        data: SecretData,
+        previous: Option<&Secret>,
+    ) -> Result<(), PlatformError> {
+        let api = self.server.api::<core::Secret>(Some(&self.namespace));
+        let is_unchanged = previous.is_some_and(|previous| previous.data == data);
+        let type_ = data.contains_key("tls.key").then(|| "kubernetes.io/tls".to_owned());
+        let data = Some(data.into_iter().map(|(key, value)| (key, ByteString(value))).collect());
+        let written = match previous {
+            None => {
+                let secret = core::Secret {
+                    metadata: self.owned_metadata(owner, name),
+                    type_,
+                    data,
+                    ..Default::default()
+                };
+                api.create(&post_params(), &secret).await
+            }
+            Some(previous) => {
+                previous.require_managed(name)?;
+                let deleted = || PlatformError::new(format!("write Secret {name}"), "it was deleted");
+                let mut secret = self.secret_object(name).await?.ok_or_else(deleted)?;
+                if !self.adopt(owner, &mut secret).await? && is_unchanged {
+                    return Ok(());
+                }
+                (secret.data, secret.metadata.resource_version) = (data, Some(previous.version.clone()));
+                api.replace(name, &post_params(), &secret).await
+            }
+        };
+        self.secret_cache().evict(name);
+        let written = written.map_err(|error| failed(format!("write Secret {name}"), error))?;
+        tracing::info!(namespace = self.namespace, name = self.name, secret = name, "wrote Secret");
+        self.refresh_mounts(name, &written.resource_version().unwrap_or_default()).await;
+        Ok(())
+    }
+
+    pub(super) async fn remove_secret(&self, name: &str, secret: &Secret) -> Result<(), PlatformError> {
+        secret.require_managed(name)?;
+        let unchanged = Preconditions { resource_version: Some(secret.version.clone()), uid: None };
+        let api = self.server.api::<core::Secret>(Some(&self.namespace));
+        let deleted = api.delete(name, &DeleteParams::default().preconditions(unchanged)).await;
+        self.secret_cache().evict(name);
+        match deleted {
+            Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+            deleted => deleted.map(drop).map_err(|error| failed(format!("delete Secret {name}"), error)),
+        }
+    }
+
+    /// Annotates the members that mount a Secret. The kubelet then refreshes their volumes at once, instead of
+    /// at its next periodic sync. A failure only delays the update.
+    async fn refresh_mounts(&self, secret: &str, version: &str) {
+        let mounts_it = |pod: &&Pod| {
+            let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+            volumes
+                .filter_map(|volume| volume.secret.as_ref()?.secret_name.as_ref())
+                .any(|name| name == secret)
+        };
+        let pods = self.server.of_cluster::<Pod>(&self.namespace, &self.name).await.unwrap_or_default();
+        let names: Vec<_> = pods.iter().filter(mounts_it).map(ResourceExt::name_any).collect();
+        let patch = Patch::Merge(json!({ "metadata": { "annotations": { SECRET_VERSION: version } } }));
+        for pod in names {
+            if let Err(error) = self.server.patch::<Pod>(&self.namespace, &pod, &patch).await {
+                tracing::debug!(namespace = self.namespace, pod, %error, "failed to request a volume refresh");
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! `spec.tls` with `kvorum-operator local`.
+
+use std::fs;
+use std::time::Duration;
+
+use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
+use kvorum::client::{Client, Consistency, Names, Timeouts};
+use kvorum_tls::{Bundle, Connector};
+use rustix::process::Signal;
+
+use crate::common::bench::{Turn, our_story};
+use crate::common::load::put_request;
+use crate::common::wait::{holds, until};
+use crate::local::{Local, SETTLES_WITHIN, STEADY, chance, condition, pid_of, signal};
+
+const LIMIT: Duration = Duration::from_secs(300);
+
+/// Reads one version of the client Secret, which the operator may replace at any time.
+fn client_secret(local: &Local) -> Bundle {
+    let read = || {
+        let directory = local.folder.join("secrets/db-client-tls").canonicalize().ok()?;
+        let file = |key| fs::read_to_string(directory.join(key)).ok();
+        Some(Bundle { certificate: file("tls.crt")?, key: file("tls.key")?, ca: file("ca.crt")? })
+    };
+    read().or_else(read).expect("the client Secret exists")
+}
+
+fn connect(secret: &Bundle, urls: &[String]) -> Client {
+    let connector = Connector::from_bundle(secret, "localhost".to_owned()).unwrap();
+    let timeouts = Timeouts { dial: SETTLES_WITHIN, call: SETTLES_WITHIN };
+    Client::connect_to_peer(Names::default(), connector, urls, timeouts).unwrap()
+}
+
+fn client(local: &Local) -> Client {
+    connect(&client_secret(local), &local.status().unwrap().endpoints)
+}
+
+async fn assert_peer_scheme(client: &Client, scheme: &str) {
+    let members = client.members(Consistency::Linearizable).await.unwrap().members;
+    assert!(members.iter().all(|member| member.peer_ur_ls[0].starts_with(scheme)), "{members:?}");
+}
+
+#[test]
+fn rotation_waits_for_every_member_and_fails_no_write() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let spec = |generation| {
+            format!("{{{STEADY}, tls: {{caGeneration: {generation}, rotationGraceSeconds: 2}}}}")
+        };
+        let mut local = Local::born(bench, &spec(0)).await;
+        let (status, processes, old) = (local.status().unwrap(), local.processes(), client_secret(&local));
+        assert!(local.client(&[0]).status().await.is_err(), "plaintext is refused");
+        let peer_ca = fs::read_to_string(local.folder.join("secrets/db-member-tls/peer-ca.crt")).unwrap();
+        let peer_urls =
+            client(&local).members(Consistency::Linearizable).await.unwrap().members.remove(0).peer_ur_ls;
+        let as_peer = Connector::from_bundle(&old.with_ca(&peer_ca), "127.0.0.1".to_owned()).unwrap();
+        let as_peer =
+            Client::connect_to_peer(Names::default(), as_peer, peer_urls, Timeouts::default()).unwrap();
+        assert!(as_peer.http_get("/version").await.is_err(), "the peer port refuses the client certificate");
+
+        let follower = status.members.iter().position(|member| !member.leader).unwrap();
+        let frozen = pid_of(&local.member(follower as u32));
+        signal(frozen, Signal::STOP);
+        local.write(&spec(1));
+        until("the rotation to wait for the frozen member", SETTLES_WITHIN, async || {
+            let (conditions, waits) =
+                (local.status()?.conditions, format!("waiting for db-{follower} to load"));
+            holds(conditions.iter().any(|condition| condition.message.contains(&waits)), &conditions)
+        })
+        .await;
+        assert!(client_secret(&local).certificate == old.certificate);
+        local.kill_operator();
+        signal(frozen, Signal::CONT);
+        local.start();
+
+        let mut others = status.endpoints.clone();
+        others.remove(follower);
+        until("the rotation to finish", SETTLES_WITHIN, async || {
+            connect(&client_secret(&local), &others).put(&put_request("key", "value")).await.unwrap();
+            let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
+            holds(reason == ConditionReason::CertificatesValid, reason)
+        })
+        .await;
+        assert_eq!(local.processes(), processes);
+        assert!(connect(&old.with_ca(&client_secret(&local).ca), &others).status().await.is_err());
+
+        // All Secrets are lost while the cluster is down.
+        local.stop().await;
+        fs::remove_dir_all(local.folder.join("secrets")).unwrap();
+        fs::remove_file(local.folder.join("status.json")).unwrap();
+        local.start();
+        local.ready().await;
+        assert!(client(&local).value("key".into()).await.unwrap().is_some());
+        local.stop().await;
+    });
+}
+
+/// Enables and disables TLS under load, and kills the operator meanwhile.
+fn turn_on_and_off(replicas: usize) {
+    our_story(Turn::Shared, LIMIT, async move |bench| {
+        let plain = format!("{{replicas: {replicas}}}");
+        let (mut local, load) = Local::at_work(bench, &plain).await;
+        local.write(&format!("{{replicas: {replicas}, tls: {{allowPlaintextClients: true}}}}"));
+        local.kill_operators(&mut chance(bench)).await;
+        until("status.tls", SETTLES_WITHIN, async || holds(local.status()?.tls.is_some(), "absent")).await;
+        local
+            .condition_becomes(
+                ConditionType::TLSReady,
+                ConditionStatus::True,
+                ConditionReason::CertificatesValid,
+            )
+            .await;
+        local.ready().await;
+        assert_peer_scheme(&client(&local), "https:").await;
+        load.progress(50, SETTLES_WITHIN).await;
+        assert_eq!(local.settle(&plain, replicas).await.tls, None);
+        assert_peer_scheme(&local.client(&[0]), "http:").await;
+        local.end(bench, load).await;
+    });
+}
+
+#[test]
+fn a_single_member_turns_tls_on_and_off() {
+    turn_on_and_off(1);
+}
+
+#[test]
+fn two_members_turn_tls_on_and_off() {
+    turn_on_and_off(2);
+}
+
+#[test]
+fn bootstrap_by_srv_records_and_discovery() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        for (name, bootstrap) in [("srv", "{srv: {own: {}}}"), ("discovery", "{discovery: {service: {}}}")] {
+            let mut local = Local::named(bench, name);
+            local.write(&format!("{{tls: {{}}, bootstrap: {bootstrap}}}"));
+            local.start();
+            local.ready().await;
+            assert_peer_scheme(&client(&local), "https:").await;
+            local.stop().await;
+        }
+    });
+}
