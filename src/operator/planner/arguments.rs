@@ -5,6 +5,7 @@ use kvorum_api::{AutoCompactionMode, KvorumClusterSpec, MembershipMode};
 
 use super::names::Addressing;
 use super::step::{Birth, Launch, Way};
+use super::tls::{TlsMode, with_scheme};
 
 /// Where a member finds things on its platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub struct Place {
     pub metrics_url: Option<String>,
     /// The most data that its disk has room for, in bytes; `None` for as much as the server takes by itself.
     pub quota_bytes: Option<u64>,
+    /// The directory that has a subdirectory for each Secret.
+    pub secrets: String,
 }
 
 /// The flags of `launch`; the user's own come last and so win.
@@ -27,7 +30,9 @@ pub fn arguments(
     launch: &Launch,
 ) -> Vec<String> {
     let member = &launch.member;
-    let (client_url, peer_url) = (addressing.client_url(member), addressing.peer_url(member));
+    let tls = launch.settings.tls();
+    let client_url = tls.mode.url(&addressing.client_url(member));
+    let peer_url = with_scheme(&addressing.peer_url(member), advertises_https(launch));
     let host = addressing.host(member);
     let listen = |url: &str| match &place.listen_on {
         Some(address) => url.replace(&host, address),
@@ -39,14 +44,15 @@ pub fn arguments(
     };
     let managed = spec.membership == MembershipMode::Managed;
     // The server refuses a flag beside its variable.
-    let quota = place.quota_bytes.filter(|_| !names(spec, &["quota-backend-bytes"]));
+    let quota = spec.storage.quota.as_deref().and_then(crate::validate::bytes).map(|bytes| bytes as u64);
+    let quota = quota.or(place.quota_bytes).filter(|_| !names(spec, &["quota-backend-bytes"]));
     let compare = Some(spec.corruption_check.interval_seconds).filter(|seconds| *seconds > 0);
     let flags = [
         ("name", Some(member.to_string())),
         ("data-dir", Some(place.data.clone())),
-        ("listen-client-urls", Some(listen(&client_url))),
+        ("listen-client-urls", Some(tls.listen_client_urls(&listen(&client_url)))),
         ("advertise-client-urls", Some(client_url)),
-        ("listen-peer-urls", Some(listen(&peer_url))),
+        ("listen-peer-urls", Some(tls.listen_peer_urls(&listen(&peer_url)))),
         ("initial-advertise-peer-urls", Some(peer_url)),
         ("listen-metrics-urls", place.metrics_url.clone()),
         ("initial-cluster-state", Some(launch.initial_cluster_state_flag().to_owned())),
@@ -56,6 +62,7 @@ pub fn arguments(
         ("snapshot-count", Some(spec.snapshot_count.to_string())),
         ("quota-backend-bytes", quota.map(|bytes| bytes.to_string())),
         ("kvorum-managed-membership", managed.then(|| "true".to_owned())),
+        ("kvorum-standby", spec.bootstrap.imports_data().then(|| "true".to_owned())),
         ("auto-compaction-mode", Some(mode.to_owned())),
         ("auto-compaction-retention", Some(spec.auto_compaction.retention.clone())),
         ("kvorum-corruption-check-time", compare.map(|seconds| format!("{seconds}s"))),
@@ -63,9 +70,23 @@ pub fn arguments(
     let hold = launch.hold.then(|| "--kvorum-hold".to_owned());
     let token = launch.mark.token.as_ref().filter(|_| !launch.hold);
     let recover = token.map(|token| format!("--kvorum-recover={token}"));
-    let flags =
-        flags.into_iter().chain(way(launch)).filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
+    let flags = flags
+        .into_iter()
+        .chain(tls.flags(member, &host, &place.secrets))
+        .chain(way(launch))
+        .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     flags.chain(hold).chain(recover).chain(spec.pod.extra_args.iter().cloned()).collect()
+}
+
+/// A permissive member advertises the scheme under which the cluster lists it.
+fn advertises_https(launch: &Launch) -> bool {
+    let name = launch.member.to_string();
+    match launch.settings.tls().mode {
+        TlsMode::Permissive => {
+            launch.initial_cluster.iter().any(|(member, url)| *member == name && url.starts_with("https:"))
+        }
+        mode => mode == TlsMode::Strict,
+    }
 }
 
 /// Returns a member's environment. As with flags, a setting in `spec.pod` overrides the operator's.

@@ -19,7 +19,11 @@ struct GatedField {
 
 /// A field listed here is reported by the FeatureLevelReady condition until the cluster reaches its level.
 /// Its flags must not be passed while it is in [`waiting_fields`], because 0.1 exits on an unknown flag.
-const GATED_FIELDS: &[GatedField] = &[GatedField { path: "spec.featureLevel", needs: requested_level }];
+const GATED_FIELDS: &[GatedField] = &[
+    GatedField { path: "spec.featureLevel", needs: requested_level },
+    GatedField { path: "spec.tls", needs: |spec| spec.tls.as_ref().map(|_| crate::tls::FEATURE_LEVEL) },
+    GatedField { path: "spec.auth", needs: |spec| spec.auth.as_ref().map(|_| crate::auth::FEATURE_LEVEL) },
+];
 
 /// Returns the fields of `spec` that need more than `level`, each with the level that it needs.
 pub(crate) fn waiting_fields(

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::{Addressing, MemberName};
 use super::settings::Settings;
+use super::tls::{TlsMode, TlsView, with_scheme};
 
 /// What one pass found.
 #[derive(Clone, Debug)]
@@ -65,6 +66,13 @@ pub struct Observed {
     pub guards: BTreeMap<MemberId, Guard>,
     /// What the leader last found when it compared the members' data; `None` when it has not yet.
     pub compared: Option<Compared>,
+    /// The state of the certificates. The reconciler fills this in.
+    pub tls: TlsView,
+    /// Service credentials and the auth store. The reconciler fills this in.
+    pub auth: crate::auth::AuthView,
+    /// The state of the restore or migration. The reconciler fills this in.
+    #[doc(hidden)]
+    pub import: crate::import::ImportView,
 }
 
 /// How a member says that it was started, as far as a recovery counts on it.
@@ -186,6 +194,8 @@ pub struct Process {
     pub created: Option<jiff::Timestamp>,
     /// The volume has grown since the Pod was created, and a new Pod would get a larger backend quota.
     pub quota_outdated: bool,
+    /// Why a sidecar keeps the Pod unready although the server runs.
+    pub sidecar_failure: Option<String>,
 }
 
 /// How far a process is.
@@ -351,6 +361,9 @@ pub struct DiskMark {
     /// Its member has left the cluster; nobody uses it again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retired: bool,
+    /// The TLS mode that the peer URLs in its data require.
+    #[serde(default, skip_serializing_if = "TlsMode::is_off")]
+    pub tls: TlsMode,
 }
 
 impl DiskMark {
@@ -502,6 +515,10 @@ pub struct Told {
     pub applied: LogIndex,
     /// The alarm NOSPACE is raised: by it no member of the cluster takes writes.
     pub no_space: bool,
+    /// Size of the keys and their history, which counts against the space quota.
+    pub used_bytes: i64,
+    /// The space quota. Zero or negative if it is unknown or disabled.
+    pub quota_bytes: i64,
     /// The CORRUPT alarm is active, so the cluster rejects writes.
     pub corrupt: bool,
     /// Where its disk stands; asked for only while it has no leader.
@@ -588,7 +605,10 @@ impl Observed {
             measured: Default::default(),
             releases: Default::default(),
             guards: Default::default(),
+            import: Default::default(),
             compared: Default::default(),
+            tls: Default::default(),
+            auth: Default::default(),
         }
     }
 
@@ -759,7 +779,7 @@ impl Observed {
     /// the last status tells it.
     pub fn name_of(&self, listed: &Listed) -> Option<MemberName> {
         let by_url = match listed.peer_urls.as_slice() {
-            [url] => self.addressing.member_at(&self.cluster.name, url),
+            [url] => self.addressing.member_at(&self.cluster.name, &with_scheme(url, false)),
             _ => None,
         };
         by_url.or_else(|| self.name_by_id(listed.id))

@@ -22,6 +22,8 @@ pub enum Reason {
     Deleting,
     /// `spec.paused` is true.
     Paused,
+    /// Members deny the operator's requests.
+    CredentialRejected { detail: String },
     /// `spec.hibernate` is true.
     Hibernated,
     /// `spec.hibernate` is false again.
@@ -110,6 +112,10 @@ pub enum Reason {
     VoterNeedsQuota { learner: MemberName, voter: MemberName },
     /// The CORRUPT alarm is active.
     CorruptAlarm,
+    /// TLS is being turned on or off.
+    TlsChanged { enable: bool },
+    /// A certificate problem makes other steps unsafe.
+    Certificates { detail: String },
 }
 
 /// Why a change of settings is not carried on.
@@ -211,6 +217,7 @@ impl fmt::Display for Reason {
         match self {
             Self::AsSpecified => f.write_str("the cluster matches the spec"),
             Self::Deleting => f.write_str("the resource is being deleted"),
+            Self::CredentialRejected { detail } => f.write_str(detail),
             Self::Paused => f.write_str("reconciliation is paused because spec.paused is true"),
             Self::Hibernated => {
                 f.write_str("spec.hibernate is true: members are stopped and their volumes are kept")
@@ -251,6 +258,9 @@ impl fmt::Display for Reason {
                 )
             }
             Self::ForeignDisks { detail } => f.write_str(detail),
+            Self::TlsChanged { enable: true } => f.write_str("enabling TLS"),
+            Self::TlsChanged { enable: false } => f.write_str("disabling TLS"),
+            Self::Certificates { detail } => f.write_str(detail),
             Self::Drift => f.write_str("owned resources are out of date"),
             Self::QuorumLost { healthy, voters } => {
                 write!(

@@ -9,13 +9,23 @@ use std::collections::BTreeMap;
 use kvorum_api::{KvorumClusterSpec, MembershipMode, PodSettings, Timing};
 use serde::{Deserialize, Serialize};
 
+use crate::tls::TlsSettings;
+
+const TLS: &str = "spec.tls";
+
 const HEARTBEAT: &str = "spec.timing.heartbeatIntervalMs";
 const ELECTION: &str = "spec.timing.electionTimeoutMs";
 
 const MEMBERSHIP: &str = "spec.membership";
 
+/// Derived from several spec fields, so that changing one of them restarts nothing while another is set.
+const CREDENTIALS: &str = "serviceCredentials";
+
 const TOKEN: &str = "token";
 const SIZE: &str = "size";
+
+/// Kvorum 0.1 recorded these fields, which are now applied without a restart.
+const APPLIED_IN_PLACE: &[&str] = &["spec.pod.labels", "spec.pod.annotations"];
 
 /// What a discovery service has in common with the members of its cluster.
 const OF_DISCOVERY: &[&str] = &[
@@ -23,8 +33,8 @@ const OF_DISCOVERY: &[&str] = &[
     "spec.pod.resources",
     "spec.pod.nodeSelector",
     "spec.pod.tolerations",
-    "spec.pod.labels",
-    "spec.pod.annotations",
+    "spec.pod.securityContext",
+    "spec.pod.containerSecurityContext",
     "spec.pod.serviceAccountName",
     "spec.pod.imagePullSecrets",
 ];
@@ -32,7 +42,13 @@ const OF_DISCOVERY: &[&str] = &[
 /// The rolling fields of a spec that are not at their default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Settings(BTreeMap<String, String>);
+pub struct Settings(#[serde(deserialize_with = "rolling_fields")] BTreeMap<String, String>);
+
+fn rolling_fields<'de, D: serde::Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let mut fields = BTreeMap::<String, String>::deserialize(from)?;
+    fields.retain(|field, _| !APPLIED_IN_PLACE.contains(&field.as_str()));
+    Ok(fields)
+}
 
 impl Settings {
     /// Those that `spec` asks for.
@@ -44,6 +60,7 @@ impl Settings {
         settings.put("spec.featureLevel", &spec.feature_level, &plain.feature_level);
         settings.put(HEARTBEAT, &timing.heartbeat_interval_ms, &plain.timing.heartbeat_interval_ms);
         settings.put(ELECTION, &timing.election_timeout_ms, &plain.timing.election_timeout_ms);
+        settings.put(CREDENTIALS, &crate::auth::spec_needs_credentials(spec), &false);
         settings.put("spec.snapshotCount", &spec.snapshot_count, &plain.snapshot_count);
         settings.put(MEMBERSHIP, &spec.membership, &plain.membership);
         settings.put("spec.autoCompaction", &spec.auto_compaction, &plain.auto_compaction);
@@ -53,8 +70,34 @@ impl Settings {
             &interval.interval_seconds,
             &plain_interval.interval_seconds,
         );
+        settings.put(TLS, &TlsSettings::of(spec.tls.as_ref()), &TlsSettings::default());
+        settings.put("spec.storage.quota", &spec.storage.quota, &plain.storage.quota);
         settings.put_pod(&spec.pod, &plain.pod);
         settings
+    }
+
+    /// Returns whether the member is given the hashes of the service credentials.
+    #[doc(hidden)]
+    pub fn has_credentials(&self) -> bool {
+        self.0.contains_key(CREDENTIALS)
+    }
+
+    pub(crate) fn with_credentials(mut self, has_credentials: bool) -> Self {
+        self.0.remove(CREDENTIALS);
+        self.put(CREDENTIALS, &has_credentials, &false);
+        self
+    }
+
+    /// Returns the TLS settings.
+    #[doc(hidden)]
+    pub fn tls(&self) -> TlsSettings {
+        self.0.get(TLS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn with_tls(mut self, tls: TlsSettings) -> Self {
+        self.0.remove(TLS);
+        self.put(TLS, &tls, &TlsSettings::default());
+        self
     }
 
     /// Heartbeat and election.
@@ -120,8 +163,16 @@ impl Settings {
             &plain.topology_spread_constraints,
         );
         self.put("spec.pod.priorityClassName", &pod.priority_class_name, &plain.priority_class_name);
-        self.put("spec.pod.labels", &pod.labels, &plain.labels);
-        self.put("spec.pod.annotations", &pod.annotations, &plain.annotations);
+        self.put("spec.pod.securityContext", &pod.security_context, &plain.security_context);
+        self.put(
+            "spec.pod.containerSecurityContext",
+            &pod.container_security_context,
+            &plain.container_security_context,
+        );
+        self.put("spec.pod.initContainers", &pod.init_containers, &plain.init_containers);
+        self.put("spec.pod.sidecars", &pod.sidecars, &plain.sidecars);
+        self.put("spec.pod.volumes", &pod.volumes, &plain.volumes);
+        self.put("spec.pod.volumeMounts", &pod.volume_mounts, &plain.volume_mounts);
         self.put("spec.pod.serviceAccountName", &pod.service_account_name, &plain.service_account_name);
         self.put("spec.pod.imagePullSecrets", &pod.image_pull_secrets, &plain.image_pull_secrets);
         self.put("spec.pod.env", &pod.env, &plain.env);

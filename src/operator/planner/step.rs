@@ -60,6 +60,8 @@ pub enum Step {
     Promote { member: MemberName, id: MemberId },
     /// Have the leader hand over.
     MoveLeader { from: MemberName, to: MemberName, to_id: MemberId },
+    /// Change the scheme of the member's peer URL.
+    UpdatePeerUrl { member: MemberName, id: MemberId, peer_url: String },
     /// Take the member off the list.
     Remove { member: MemberName, id: MemberId },
     /// The disk of a member that has left: mark it retired, or delete it.
@@ -180,6 +182,9 @@ impl fmt::Display for Step {
             Self::AddLearner { member, .. } => write!(f, "add {member} as learner"),
             Self::Promote { member, .. } => write!(f, "promote {member}"),
             Self::MoveLeader { from, to, .. } => write!(f, "transfer leadership from {from} to {to}"),
+            Self::UpdatePeerUrl { member, peer_url, .. } => {
+                write!(f, "set the peer URL of {member} to {peer_url}")
+            }
             Self::Remove { member, .. } => write!(f, "remove member {member}"),
             Self::ReleaseDisk { member, policy: RetentionPolicy::Retain } => {
                 write!(f, "retain the volume of {member}")
@@ -259,6 +264,7 @@ impl Step {
             Self::AddLearner { .. } => "AddLearner",
             Self::Promote { .. } => "Promote",
             Self::MoveLeader { .. } => "MoveLeader",
+            Self::UpdatePeerUrl { .. } => "UpdatePeerUrl",
             Self::Remove { .. } => "Remove",
             Self::ReleaseDisk { .. } => "ReleaseDisk",
             Self::Hibernate { .. } => "Hibernate",

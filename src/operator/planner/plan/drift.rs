@@ -143,6 +143,7 @@ pub(super) fn mark_of(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_
         token: None,
         quarantined: None,
         retired: false,
+        tls: validated.settings.tls().mode,
     }
 }
 

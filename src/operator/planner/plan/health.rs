@@ -149,6 +149,7 @@ pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<
     match is_linked(roster, seat) {
         _ if seat.healthy() || driven_from(roster, seat).is_some() => None,
         Some(true) => None,
+        _ if crate::tls::may_cause_outage(observed, &seat.name) => None,
         Some(false) if observed.spec.paused || seat.process.is_none() => None,
         Some(false) if is_on_trial(roster, seat) || has_yet_no_node(seat) => None,
         Some(false) if incompatible_members(observed).any(|name| *name == seat.name) => None,

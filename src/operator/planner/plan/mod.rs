@@ -19,6 +19,7 @@ mod halt;
 mod health;
 mod hibernate;
 mod initial_members;
+mod lockout;
 mod quarantine;
 mod recover;
 mod removal;
@@ -28,6 +29,7 @@ mod rollout;
 mod roster;
 mod safety;
 mod scale;
+mod tls;
 
 pub(super) use bootstrap::founding;
 pub use drift::surroundings;
@@ -64,6 +66,10 @@ pub fn plan_after_failures(
     if let Some(plan) = deletion(validated, observed).or_else(|| paused(validated)) {
         return plan;
     }
+    tls::guard(validated, observed, plan_cluster(validated, observed, drifted, failed))
+}
+
+fn plan_cluster(validated: &Validated, observed: &Observed, drifted: &[String], failed: &[Step]) -> Plan {
     if let Some(plan) = bootstrap::plan(validated, observed, drifted) {
         let is_forming = plan.operation == Some(OperationKind::Form);
         let cleanup = claims::discard_abandoned(observed).filter(|_| is_forming);
@@ -87,6 +93,9 @@ fn plan_members(validated: &Validated, observed: &Observed, failed: &[Step]) -> 
     {
         return plan;
     }
+    if let Some(plan) = lockout::plan(validated, observed) {
+        return plan;
+    }
     let Some(roster) = Roster::of(observed) else {
         let plan = hibernate::woken(observed, recover::plan(validated, observed));
         return recover::explain(validated, observed, halt::explain(validated, observed, plan));
@@ -105,6 +114,7 @@ fn plan_changes(validated: &Validated, roster: &Roster<'_>) -> Plan {
         .or_else(|| scale::plan(validated, roster))
         .or_else(|| replace::later(validated, roster))
         .or_else(|| rollout::plan(validated, roster))
+        .or_else(|| tls::update_peer_url(validated, roster))
         .or_else(|| quarantine::plan(validated, roster))
         .or_else(|| rollout::later(validated, roster))
         .unwrap_or_else(|| restart::check_health(validated, roster))

@@ -220,7 +220,11 @@ pub(super) fn resume(
     let mut all = mark.voters.clone();
     all.insert(name.ordinal());
     let all = all.into_iter().map(|ordinal| observed.member(ordinal));
-    let all = all.map(|name| (name.to_string(), observed.addressing.peer_url(&name))).collect();
+    let all = all
+        .map(|name| {
+            (name.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(&name)))
+        })
+        .collect();
     joining(validated, name, all, DiskMark { owner: validated.uid.clone(), ..mark.clone() })
 }
 
@@ -367,7 +371,10 @@ pub(super) fn unhealthy_waits(roster: &Roster<'_>, members: &[MemberName]) -> Op
             ProcessState::Running if seat.told.is_none() => {
                 Some(WaitingOn::Starting { members: vec![member] })
             }
-            ProcessState::Running | ProcessState::Ended { .. } => None,
+            ProcessState::Running => {
+                Some(WaitingOn::Process { member, detail: seat.process?.sidecar_failure.clone()? })
+            }
+            ProcessState::Ended { .. } => None,
         }
     })
 }

@@ -84,7 +84,7 @@ fn scale_out(validated: &Validated, roster: &Roster<'_>, reason: Reason) -> Plan
         return wait(reason, Some(waiting_on), Some(operation), None);
     }
     let member = observed.member(observed.next_ordinal());
-    let peer_url = observed.addressing.peer_url(&member);
+    let peer_url = validated.settings.tls().mode.url(&observed.addressing.peer_url(&member));
     let step = Step::AddLearner { member: member.clone(), peer_url };
     act(step, reason, operation, Some(&member))
 }

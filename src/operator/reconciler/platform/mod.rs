@@ -3,16 +3,20 @@
 
 pub mod kubernetes;
 pub mod local;
+mod secret;
 
 use std::future::Future;
 
 use jiff::Timestamp;
 pub use kvorum_planner::report::{Event, Report};
 
-use super::observed::Observed;
+#[doc(hidden)]
+pub use self::secret::{Secret, SecretData};
+use super::import::{JobKind, JobRequest, Jobs, failure};
+use super::observed::{Identity, Observed};
 use super::step::{Launch, Step, Surroundings};
 use super::validate::Validated;
-use kvorum_api::KvorumClusterStatus;
+use kvorum_api::{ConditionReason, ImportFailure, KvorumClusterStatus};
 
 /// Where members run.
 ///
@@ -57,6 +61,76 @@ pub trait Platform: Send + Sync {
         _found: &Self::Found,
     ) -> impl Future<Output = Result<Option<String>, PlatformError>> + Send {
         std::future::ready(Ok(None))
+    }
+
+    /// Returns the jobs of the cluster's restore or migration.
+    #[doc(hidden)]
+    fn import_jobs(&self, _observed: &Observed) -> impl Future<Output = Result<Jobs, PlatformError>> + Send {
+        std::future::ready(Ok(Jobs::new()))
+    }
+
+    /// Starts a job that runs once and is never restarted.
+    #[doc(hidden)]
+    fn start_import_job(
+        &self,
+        _request: &JobRequest,
+        _observed: &Observed,
+        _found: &Self::Found,
+    ) -> impl Future<Output = Result<(), ImportFailure>> + Send {
+        std::future::ready(Err(failure(ConditionReason::ImportFailed, "this platform cannot import data")))
+    }
+
+    /// Stops and removes a job. It is reported as stopping for as long as it may still run.
+    #[doc(hidden)]
+    fn remove_import_job(
+        &self,
+        _kind: JobKind,
+        _observed: &Observed,
+    ) -> impl Future<Output = Result<(), PlatformError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Reads any Secret in the cluster's namespace. It is cheap enough to call in every reconcile.
+    #[doc(hidden)]
+    fn read_secret(&self, name: &str) -> impl Future<Output = Result<Option<Secret>, PlatformError>> + Send {
+        std::future::ready(Err(secret::unsupported(name)))
+    }
+
+    /// Creates a Secret that `owner` owns, or replaces `previous`. Does nothing if data and owner are unchanged.
+    ///
+    /// # Errors
+    /// Fails if the Secret has changed since it was read, or if the operator did not create it.
+    #[doc(hidden)]
+    fn write_secret(
+        &self,
+        _owner: &Identity,
+        name: &str,
+        _data: SecretData,
+        _previous: Option<&Secret>,
+    ) -> impl Future<Output = Result<(), PlatformError>> + Send {
+        std::future::ready(Err(secret::unsupported(name)))
+    }
+
+    /// Deletes a Secret, under the same conditions as [`Platform::write_secret`].
+    #[doc(hidden)]
+    fn delete_secret(
+        &self,
+        name: &str,
+        _secret: &Secret,
+    ) -> impl Future<Output = Result<(), PlatformError>> + Send {
+        std::future::ready(Err(secret::unsupported(name)))
+    }
+
+    /// Applies a cert-manager Certificate whose Secret has the same name, and returns why it is not ready.
+    #[doc(hidden)]
+    fn request_certificate(
+        &self,
+        _owner: &Identity,
+        name: &str,
+        _spec: serde_json::Value,
+    ) -> impl Future<Output = Result<Option<String>, PlatformError>> + Send {
+        let cause = "spec.tls.certManager needs Kubernetes; remove it to use the operator's CAs";
+        std::future::ready(Err(PlatformError::new(format!("create Certificate {name}"), cause)))
     }
 
     /// Makes status and event known. Writes nothing when the status is the one that was observed.

@@ -218,7 +218,11 @@ fn launch(validated: &Validated, observed: &Observed, name: &MemberName, attempt
         member: name.clone(),
         birth: Birth::Found,
         way: attempt.way.clone(),
-        initial_cluster: all.map(|name| (name.to_string(), observed.addressing.peer_url(name))).collect(),
+        initial_cluster: all
+            .map(|name| {
+                (name.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(name)))
+            })
+            .collect(),
         token: validated.uid.clone(),
         settings: validated.settings.clone(),
         hold: false,
@@ -234,6 +238,7 @@ fn launch(validated: &Validated, observed: &Observed, name: &MemberName, attempt
             token: None,
             quarantined: None,
             retired: false,
+            tls: validated.settings.tls().mode,
         },
     }
 }

@@ -372,8 +372,10 @@ fn launch(
         token: Some(begun.token.clone()),
         quarantined: None,
         retired: false,
+        tls: validated.settings.tls().mode,
     };
-    let alone = vec![(source.to_string(), observed.addressing.peer_url(source))];
+    let alone =
+        vec![(source.to_string(), validated.settings.tls().mode.url(&observed.addressing.peer_url(source)))];
     Some(restart::joining(validated, source, alone, mark))
 }
 

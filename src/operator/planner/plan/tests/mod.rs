@@ -19,4 +19,5 @@ mod runs;
 mod stories;
 mod sweep;
 mod timing;
+mod tls;
 mod traces;

@@ -110,6 +110,8 @@ pub(super) struct World {
     pub(super) needs: Release,
     /// The cluster's feature level. Peers refuse a member whose release does not support it.
     pub(super) feature_level: FeatureLevel,
+    /// The release of processes whose settings are not in `releases`.
+    pub(super) default_release: Release,
     /// Disks, their lives, and processes, counted.
     made: u32,
     /// Lives that have leave to found the cluster, as their members remember.
@@ -128,7 +130,7 @@ pub(super) struct World {
     pub(super) refused: BTreeMap<MemberName, String>,
     /// Something has happened since the operator looked, so that servers may refuse what it asks.
     overtaken: bool,
-    now: jiff::Timestamp,
+    pub(super) now: jiff::Timestamp,
     /// The operator passes before any time goes by. Since when it misses somebody is not told apart until that is long.
     pub(super) is_watched: bool,
     /// Worlds in which the same members came in another order are the same.
@@ -164,7 +166,7 @@ pub(super) struct WorldProcess {
     made: u32,
     pub(super) state: ProcessState,
     tried_again: bool,
-    settings: Settings,
+    pub(super) settings: Settings,
     pub(super) holds: bool,
     token: Option<String>,
     /// It does not take its token, and runs only to say so.
@@ -216,6 +218,7 @@ impl World {
             releases: Vec::new(),
             needs: Release::default(),
             feature_level: FeatureLevel::BASE,
+            default_release: Release { major: 0, minor: 1 },
             made: 0,
             leave: Shared::default(),
             registered: BTreeMap::new(),
@@ -257,7 +260,7 @@ impl World {
 
     /// The member that the operator made and that is found there.
     fn name_of(&self, listed: &Listed) -> Option<MemberName> {
-        let host = listed.peer_urls[0].strip_prefix("http://")?.strip_suffix(".db-members.prod.svc:2380")?;
+        let host = listed.peer_urls[0].split_once("://")?.1.strip_suffix(".db-members.prod.svc:2380")?;
         MemberName::parse("db", host)
     }
 
@@ -275,7 +278,7 @@ impl World {
 
     fn release_of(&self, process: &WorldProcess) -> Release {
         let named = self.releases.iter().find(|(settings, _)| *settings == process.settings);
-        named.map_or(Release { major: 0, minor: 1 }, |(_, release)| *release)
+        named.map_or(self.default_release, |(_, release)| *release)
     }
 
     /// It is refused by any disk that holds something.
@@ -471,7 +474,9 @@ impl World {
             self.list.push(Listed {
                 id,
                 name: name.to_string(),
-                peer_urls: vec![Self::addressing().peer_url(name)],
+                peer_urls: vec![
+                    self.processes[name].settings.tls().mode.url(&Self::addressing().peer_url(name)),
+                ],
                 learner: false,
             });
             self.in_step.insert(id);

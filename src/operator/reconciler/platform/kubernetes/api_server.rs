@@ -28,6 +28,7 @@ use serde::de::DeserializeOwned;
 
 use super::ServerClock;
 use super::cache::Cache;
+use super::secret_cache::SecretCaches;
 use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 
 /// Shared by all that speak to the same API server.
@@ -35,6 +36,7 @@ use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 pub struct ApiServer {
     client: Client,
     pub clock: ServerClock,
+    pub(super) secrets: Arc<SecretCaches>,
     /// By kind: its [`Kept`].
     kept: Arc<Mutex<HashMap<TypeId, Box<dyn Any + Send>>>>,
 }
@@ -94,7 +96,15 @@ impl Object for Service {}
 impl ApiServer {
     /// `clock` is to hear all answers that `client` gets.
     pub fn new(client: Client, clock: ServerClock) -> Self {
-        Self { client, clock, kept: Arc::default() }
+        Self { client, clock, kept: Arc::default(), secrets: Arc::default() }
+    }
+
+    /// Yields the namespace and name of a cluster whenever a Secret that it has read changes.
+    pub(crate) fn secret_changes(
+        &self,
+        namespace: Option<&str>,
+    ) -> impl futures::Stream<Item = (String, String)> + Send + use<> {
+        self.secrets.changes(namespace.map(str::to_owned))
     }
 
     pub fn client(&self) -> Client {

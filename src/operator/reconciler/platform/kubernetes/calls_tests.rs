@@ -119,6 +119,7 @@ fn read(found: &Found, path: &str) -> Value {
         "persistentvolumeclaims" => list(json!(found.claims.values().collect::<Vec<_>>())),
         "services" => list(json!(found.services.values().collect::<Vec<_>>())),
         "poddisruptionbudgets" => list(json!(found.budgets.values().collect::<Vec<_>>())),
+        "networkpolicies" => list(json!([])),
         "kvorumclusters" => list(json!([found.cluster])),
         _ => json!(found.cluster),
     }

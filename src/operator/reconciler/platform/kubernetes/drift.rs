@@ -6,17 +6,19 @@
 use std::fmt;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Found;
 use super::ground::{growing, is_to_ask};
 use super::observe::belongs_to;
+use super::{Found, network_policy};
+use crate::build::metadata::{patch, update_claim, update_pod};
 use crate::build::{
-    FINALIZER, LEARNER, LEAVING, ROLE_LABEL, VOTER, budget, client_service, headless_service, led_away_since,
-    mark_of, prune_protection,
+    FINALIZER, LEARNER, LEAVING, ROLE_LABEL, SETTINGS, VOTER, budget, client_service, headless_service,
+    led_away_since, mark_of, prune_protection,
 };
 use crate::names::MemberName;
 use crate::observed::DiskMark;
@@ -33,6 +35,10 @@ pub(super) enum Drift {
     Mark { member: MemberName, mark: DiskMark },
     Size { member: MemberName, size: String },
     PruneProtection { member: MemberName },
+    Policy(Box<NetworkPolicy>),
+    ObsoletePolicy(Box<NetworkPolicy>),
+    PodMetadata { member: MemberName, patch: Value },
+    ClaimMetadata { member: MemberName, patch: Value },
 }
 
 impl fmt::Display for Drift {
@@ -44,6 +50,10 @@ impl fmt::Display for Drift {
             Self::Role { member, role } => write!(f, "role label of Pod {member} to {role}"),
             Self::Mark { member, .. } => write!(f, "annotations of PVC {member}"),
             Self::PruneProtection { member } => write!(f, "Argo CD annotations of PVC {member}"),
+            Self::Policy(policy) => f.write_str(&network_policy::describe(&policy.name_any())),
+            Self::ObsoletePolicy(policy) => write!(f, "obsolete NetworkPolicy {}", policy.name_any()),
+            Self::PodMetadata { member, .. } => write!(f, "labels and annotations of Pod {member}"),
+            Self::ClaimMetadata { member, .. } => write!(f, "labels and annotations of PVC {member}"),
             Self::Size { member, size } => f.write_str(&growing(&member.to_string(), size)),
         }
     }
@@ -57,8 +67,13 @@ pub(super) fn drifted(found: &Found, validated: &Validated, wanted: &Surrounding
         drifts.push(Drift::Finalizer { wanted: wanted.finalizer });
     }
     let services = [(headless_service(validated), wanted.names), (client_service(validated), true)];
-    for (service, needed) in services {
-        if is_due(found.services.get(&service.name_any()), &service, needed) {
+    for (mut service, needed) in services {
+        let live = found.services.get(&service.name_any());
+        // Detects that all custom settings were removed from the spec.
+        if live.is_some_and(|live| live.annotations().contains_key(SETTINGS)) {
+            service.annotations_mut().entry(SETTINGS.to_owned()).or_insert_with(|| "{}".to_owned());
+        }
+        if is_due(live, &service, needed) {
             drifts.push(Drift::Service(Box::new(service)));
         }
     }
@@ -66,14 +81,33 @@ pub(super) fn drifted(found: &Found, validated: &Validated, wanted: &Surrounding
     if is_due(found.budgets.get(&budget.name_any()), &budget, wanted.min_available > 0) {
         drifts.push(Drift::Budget(Box::new(budget)));
     }
+    drifts.extend(network_policy::drifted(&found.policies, validated));
+    drifts.extend(pod_metadata(found, validated));
     drifts.extend(roles(found, validated, wanted));
     drifts.extend(marks(found, wanted));
     drifts.extend(sizes(found, validated, wanted));
     // A concurrent patch would make the versioned update of a mark fail with a conflict.
     if !drifts.iter().any(|drift| matches!(drift, Drift::Mark { .. })) {
         drifts.extend(unprotected_claims(found));
+        drifts.extend(claim_metadata(found, validated));
     }
     drifts
+}
+
+fn pod_metadata(found: &Found, validated: &Validated) -> impl Iterator<Item = Drift> {
+    let pods = found.pods.iter().filter(|(_, pod)| belongs_to(pod, &validated.uid));
+    pods.filter(|(_, pod)| pod.metadata.deletion_timestamp.is_none()).filter_map(|(member, pod)| {
+        let patch = patch(&pod.metadata, |metadata| update_pod(metadata, &validated.spec))?;
+        Some(Drift::PodMetadata { member: member.clone(), patch })
+    })
+}
+
+fn claim_metadata(found: &Found, validated: &Validated) -> impl Iterator<Item = Drift> {
+    let claims = found.claims.iter().filter(|(_, claim)| claim.metadata.deletion_timestamp.is_none());
+    claims.filter_map(|(member, claim)| {
+        let patch = patch(&claim.metadata, |metadata| update_claim(metadata, &validated.spec))?;
+        Some(Drift::ClaimMetadata { member: member.clone(), patch })
+    })
 }
 
 /// Covers retained and quarantined PVCs too.

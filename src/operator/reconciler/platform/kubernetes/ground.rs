@@ -320,7 +320,7 @@ fn held(claim: &PersistentVolumeClaim) -> Option<f64> {
 pub(super) fn needs_larger_quota(pod: &Pod, claim: &PersistentVolumeClaim, spec: &KvorumClusterSpec) -> bool {
     let sizes = held(claim).zip(bytes(&spec.storage.size));
     sizes.is_some_and(|(capacity, desired)| {
-        is_quota_outdated(pod, &spec.pod.extra_args, capacity.min(desired))
+        spec.storage.quota.is_none() && is_quota_outdated(pod, &spec.pod.extra_args, capacity.min(desired))
     })
 }
 

@@ -3,22 +3,29 @@
 mod api_server;
 mod cache;
 mod causes;
+mod cert_manager;
+pub(crate) mod dns;
 mod drift;
 mod dry_run;
 mod endpoints;
 mod ground;
 mod hurry;
+mod import;
+mod network_policy;
 pub mod news;
 mod observe;
 mod orphan;
 mod perform;
 mod publish;
 mod refusals;
+mod secret_cache;
+mod secrets;
 mod server_clock;
+mod sidecars;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
@@ -30,16 +37,19 @@ pub use self::api_server::{ApiServer, Object};
 pub(crate) use self::publish::kube_event;
 use self::refusals::Refusals;
 pub use self::server_clock::ServerClock;
-use super::{Platform, PlatformError, Report};
+use super::{Platform, PlatformError, Report, Secret, SecretData};
 use crate::build::Image;
+use crate::import::{JobKind, JobRequest, Jobs};
 use crate::names::MemberName;
-use crate::observed::Observed;
+use crate::observed::{Identity, Observed};
 use crate::step::{Launch, Step, Surroundings};
 use crate::validate::Validated;
-use kvorum_api::{KvorumCluster, KvorumClusterStatus};
+use kvorum_api::{ImportFailure, KvorumCluster, KvorumClusterStatus};
 
 #[cfg(test)]
 mod calls_tests;
+#[cfg(test)]
+mod customize_tests;
 #[cfg(test)]
 mod ground_tests;
 #[cfg(test)]
@@ -58,6 +68,12 @@ pub struct Kubernetes {
     refused_sizes: Refusals,
     /// Of what stands around the members.
     refused_objects: Refusals,
+    operator_namespace: String,
+    /// Set once no NetworkPolicy is desired and none is left.
+    has_no_policies: Arc<AtomicBool>,
+    /// Opened on first use, so a cluster without Secrets needs no access to them.
+    secrets: Arc<OnceLock<Arc<secret_cache::SecretCache>>>,
+    certificates: cert_manager::ReadyCertificates,
 }
 
 /// The live objects of one look.
@@ -73,6 +89,7 @@ pub struct Found {
     /// The Pod of the discovery service that the operator runs for the cluster.
     discovery: Option<Pod>,
     ground: ground::Ground,
+    policies: network_policy::Policies,
     /// What around the members Kubernetes does not let us bring up to date, and why.
     refused: BTreeMap<String, String>,
 }
@@ -103,6 +120,10 @@ impl Kubernetes {
             said_hidden: Arc::default(),
             refused_sizes: Refusals::default(),
             refused_objects: Refusals::default(),
+            operator_namespace: namespace.to_owned(),
+            has_no_policies: Arc::default(),
+            secrets: Arc::default(),
+            certificates: Arc::default(),
         }
     }
 
@@ -155,6 +176,50 @@ impl Platform for Kubernetes {
         found: &Found,
     ) -> Result<Option<String>, PlatformError> {
         self.dry_run_pod(self.build_pod(validated, found, launch), found.pods.get(&launch.member)).await
+    }
+
+    async fn import_jobs(&self, observed: &Observed) -> Result<Jobs, PlatformError> {
+        self.read_import_jobs(observed).await
+    }
+
+    async fn start_import_job(
+        &self,
+        request: &JobRequest,
+        observed: &Observed,
+        found: &Self::Found,
+    ) -> Result<(), ImportFailure> {
+        self.create_import_pod(request, observed, found).await
+    }
+
+    async fn remove_import_job(&self, kind: JobKind, observed: &Observed) -> Result<(), PlatformError> {
+        self.delete_import_pod(kind, observed).await
+    }
+
+    async fn read_secret(&self, name: &str) -> Result<Option<Secret>, PlatformError> {
+        self.get_secret(name).await
+    }
+
+    async fn write_secret(
+        &self,
+        owner: &Identity,
+        name: &str,
+        data: SecretData,
+        previous: Option<&Secret>,
+    ) -> Result<(), PlatformError> {
+        self.put_secret(owner, name, data, previous).await
+    }
+
+    async fn delete_secret(&self, name: &str, secret: &Secret) -> Result<(), PlatformError> {
+        self.remove_secret(name, secret).await
+    }
+
+    async fn request_certificate(
+        &self,
+        owner: &Identity,
+        name: &str,
+        spec: serde_json::Value,
+    ) -> Result<Option<String>, PlatformError> {
+        self.apply_certificate(owner, name, spec).await
     }
 
     async fn publish(

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt;
 use kvorum_api::KvorumCluster;
 
-use super::{Found, Kubernetes, Object, causes, failed, ground, orphan};
+use super::{Found, Kubernetes, Object, causes, failed, ground, orphan, sidecars};
 use crate::build::{
     CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, led_away_since, mark_of,
 };
@@ -27,7 +27,7 @@ use crate::validate::bytes;
 const CRASHING: &str = "CrashLoopBackOff";
 
 /// Why a container that waits will not come to run by itself.
-const HOPELESS: &[&str] = &[
+pub(super) const HOPELESS: &[&str] = &[
     CRASHING,
     "CreateContainerConfigError",
     "CreateContainerError",
@@ -68,6 +68,7 @@ impl Kubernetes {
         Ok(Found {
             now: self.server.clock.now(),
             ground: self.ground(&cluster, &pods, &claims).await?,
+            policies: self.read_policies(&cluster).await,
             refused: self.refused_objects.standing(),
             cluster,
             discovery,
@@ -143,7 +144,10 @@ pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {
         measured: Vec::new(),
         releases: Default::default(),
         guards: BTreeMap::new(),
+        import: Default::default(),
         compared: None,
+        tls: Default::default(),
+        auth: Default::default(),
         cluster: identity,
     })
 }
@@ -222,6 +226,7 @@ pub(super) fn process(pod: &Pod, owner: &str) -> Process {
     Process {
         created: pod.creation_timestamp().map(|created| created.0),
         quota_outdated: false,
+        sidecar_failure: sidecars::unready_sidecar(pod).filter(|_| state == ProcessState::Running),
         tried_again: tried_again(&status),
         settings: settings_of(pod),
         holds: pod.annotations().get(HOLDS).is_some_and(|held| held == "true"),
@@ -264,7 +269,7 @@ fn state(pod: &Pod, status: &PodStatus, owner: &str) -> ProcessState {
     match status.phase.as_deref() {
         Some("Failed" | "Succeeded") => ProcessState::Ended { detail: ending(pod, status, container) },
         Some("Running") => running(pod, container),
-        _ => starting(pod, container),
+        _ => sidecars::startup_state(pod).unwrap_or_else(|| starting(pod, container)),
     }
 }
 
@@ -324,7 +329,7 @@ fn starting(pod: &Pod, container: Option<&ContainerStatus>) -> ProcessState {
 
 /// The reason of a container that waits, and the same with its message. That it is about to be tried again, and when, is
 /// left out: it changes with every try, and each change would be told anew.
-fn waiting(container: Option<&ContainerStatus>) -> Option<(&str, String)> {
+pub(super) fn waiting(container: Option<&ContainerStatus>) -> Option<(&str, String)> {
     let waiting = container?.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.as_deref().unwrap_or("waiting");
     let message = waiting.message.as_deref().filter(|_| reason != CRASHING);

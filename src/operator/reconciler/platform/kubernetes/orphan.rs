@@ -37,9 +37,14 @@ impl Kubernetes {
     /// Checks with an uncached read that the cluster is not being deleted. Restoring an owner reference that
     /// the garbage collector has just stripped would make it delete the dependent after all.
     pub(super) async fn check_can_adopt(&self, found: &Found) -> Result<(), PlatformError> {
+        self.check_is_live(found.cluster.uid()).await
+    }
+
+    /// Like [`Self::check_can_adopt`], for the cluster with this `uid`.
+    pub(super) async fn check_is_live(&self, uid: Option<String>) -> Result<(), PlatformError> {
         let live = self.api::<KvorumCluster>().get(&self.name).await;
         let live = live.map_err(|error| failed("read the KvorumCluster", error))?;
-        if live.uid() == found.cluster.uid() && live.metadata.deletion_timestamp.is_none() {
+        if live.uid() == uid && live.metadata.deletion_timestamp.is_none() {
             return Ok(());
         }
         self.server.doubt::<KvorumCluster>(&self.namespace);

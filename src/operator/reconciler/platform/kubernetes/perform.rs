@@ -73,6 +73,7 @@ pub(super) async fn perform(
         | Step::AddLearner { .. }
         | Step::Promote { .. }
         | Step::MoveLeader { .. }
+        | Step::UpdatePeerUrl { .. }
         | Step::Remove { .. } => Ok(()),
     }
 }
@@ -89,6 +90,7 @@ impl Kubernetes {
         let sets_owner = |drift: &Drift| match drift {
             Drift::Service(service) => found.services.contains_key(&service.name_any()),
             Drift::Budget(budget) => found.budgets.contains_key(&budget.name_any()),
+            Drift::Policy(policy) => found.policies.live.contains_key(&policy.name_any()),
             drift => matches!(drift, Drift::Role { .. }),
         };
         if drifts.iter().any(sets_owner) {
@@ -124,6 +126,11 @@ impl Kubernetes {
         match drift {
             Drift::Size { .. } => Some(&self.refused_sizes),
             Drift::Budget(_) | Drift::PruneProtection { .. } => Some(&self.refused_objects),
+            Drift::PodMetadata { .. } | Drift::ClaimMetadata { .. } | Drift::ObsoletePolicy(_) => {
+                Some(&self.refused_objects)
+            }
+            // A new cluster must not start unprotected.
+            Drift::Policy(_) if !forms => Some(&self.refused_objects),
             Drift::Service(service) if !forms && (is_there(service) || !names(service)) => {
                 Some(&self.refused_objects)
             }
@@ -141,6 +148,16 @@ impl Kubernetes {
             }
             Drift::Budget(budget) => {
                 self.surround(&*budget, found.budgets.contains_key(&budget.name_any()), doing).await
+            }
+            Drift::Policy(policy) => {
+                self.surround(&*policy, found.policies.live.contains_key(&policy.name_any()), doing).await
+            }
+            Drift::ObsoletePolicy(policy) => self.delete(&*policy, doing).await,
+            Drift::PodMetadata { member, patch } => {
+                self.patch::<Pod>(&member.to_string(), &Patch::Merge(&patch), doing).await
+            }
+            Drift::ClaimMetadata { member, patch } => {
+                self.patch::<PersistentVolumeClaim>(&member.to_string(), &Patch::Merge(&patch), doing).await
             }
             Drift::Role { member, role } => match found.pods.get(&member) {
                 Some(pod) => self.set_role(found, pod, role, doing).await,
@@ -269,6 +286,7 @@ impl Kubernetes {
             token: None,
             quarantined: None,
             retired: true,
+            tls: Default::default(),
         });
         self.mark(found, member, &mark.retired(observed.now)).await
     }
@@ -423,7 +441,7 @@ impl Kubernetes {
     }
 
     /// Deletes this very object, and no later one of the same name. Never by force.
-    async fn delete<K: Object>(&self, object: &K, doing: String) -> Result<(), PlatformError> {
+    pub(super) async fn delete<K: Object>(&self, object: &K, doing: String) -> Result<(), PlatformError> {
         self.delete_version(object, None, doing).await
     }
 

@@ -46,6 +46,7 @@ fn mark() -> DiskMark {
         token: None,
         quarantined: None,
         retired: false,
+        tls: Default::default(),
     }
 }
 
@@ -82,6 +83,7 @@ pub(super) fn settled() -> (Found, Surroundings) {
         budgets: [("db".to_owned(), budget)].into(),
         discovery: None,
         ground: Default::default(),
+        policies: Default::default(),
         refused: Default::default(),
     };
     let wanted = Surroundings {

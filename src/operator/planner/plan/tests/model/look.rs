@@ -82,6 +82,7 @@ impl World {
             let process = Process {
                 created: None,
                 quota_outdated: false,
+                sidecar_failure: None,
                 state: process.state.clone(),
                 tried_again: process.tried_again,
                 settings: process.settings.clone(),
@@ -126,7 +127,10 @@ impl World {
             measured: self.measured(),
             releases: self.releases(),
             guards: self.guards(),
+            import: Default::default(),
             compared: self.compared.clone(),
+            tls: Default::default(),
+            auth: Default::default(),
         }
     }
 
@@ -255,6 +259,8 @@ impl World {
             applied: LogIndex(LAST - lag),
             corrupt: false,
             no_space: false,
+            used_bytes: 0,
+            quota_bytes: 0,
             list: (leader.is_some() && !listed.learner)
                 .then(|| MemberList { members: (*self.list).clone(), seen: Some(LogIndex(self.changes)) }),
             position: leader.is_none().then(|| Box::new(self.position(name))),

@@ -82,6 +82,7 @@ impl World {
             Step::AddLearner { .. }
             | Step::Promote { .. }
             | Step::MoveLeader { .. }
+            | Step::UpdatePeerUrl { .. }
             | Step::Remove { .. } => vec![call(move |world| world.change(step, look))],
         }
     }
@@ -281,6 +282,10 @@ impl World {
         }
         match step {
             Step::AddLearner { member, peer_url } => self.add_learner(member, peer_url),
+            Step::UpdatePeerUrl { id, peer_url, .. } => {
+                let listed = self.list.iter_mut().find(|listed| listed.id == *id).expect("a member");
+                listed.peer_urls = vec![peer_url.clone()];
+            }
             Step::Promote { id, .. } => self.promote(*id),
             Step::Remove { id, .. } => self.remove(*id),
             Step::MoveLeader { to_id, .. } => self.hand_over(*to_id, look),
