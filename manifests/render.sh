@@ -35,7 +35,7 @@ copy_crds() {
 # Strips the Helm labels, because Helm does not manage these objects.
 render() {
   cat <<'END'
-# The Kvorum operator, its RBAC rules and the CRD. Rendered by manifests/render.sh; do not edit.
+# The Kvorum operator, its RBAC rules and the CRDs. Rendered by manifests/render.sh; do not edit.
 #   kubectl apply --server-side -f install.yaml
 # To remove the operator, delete its namespace. `kubectl delete -f` on this file also deletes all clusters.
 apiVersion: v1

@@ -21,6 +21,7 @@ const PURE: &[&str] = &[
     "server/state/auth/",
     "server/state/lease/",
     "server/state/mvcc/",
+    "server/state/standby/",
     "operator/planner/",
     "operator/reconciler/build/",
 ];
@@ -66,6 +67,8 @@ const RULES: &[Rule] = &[
             "shared/core/yaml/mod.rs",
             "shared/proto/build.rs",
             "operator/reconciler/platform/local/",
+            "shared/client/credential.rs",
+            "operator/reconciler/platform/kubernetes/dns.rs",
             "bin/",
         ],
     },

@@ -11,15 +11,25 @@ const BEGIN: &str = "<!-- generated: flags -->\n";
 const END: &str = "<!-- end of generated: flags -->\n";
 
 #[test]
-fn the_crds_are_what_the_types_say() {
-    let expected = kvorum::api::crds_yaml().expect("the CRDs can be written");
-    compare(&root().join("crds/kvorum.dev_kvorumclusters.yaml"), &expected);
+fn the_crd_files_match_the_types() {
+    for crd in kvorum::api::crds() {
+        let file = format!("{}_{}.yaml", crd.spec.group, crd.spec.names.plural);
+        let expected = kvorum::api::crd_yaml(&crd).expect("the CRD serializes");
+        for directory in ["crds", "charts/kvorum-operator/files/crds"] {
+            compare(&root().join(directory).join(&file), &expected);
+        }
+    }
 }
 
+/// Client-side `kubectl apply` copies the object into an annotation. Annotations are limited to 256 KiB.
 #[test]
-fn the_charts_crds_are_copies() {
-    let crds = kvorum::api::crds_yaml().expect("the CRDs serialize");
-    compare(&root().join("charts/kvorum-operator/files/crds/kvorum.dev_kvorumclusters.yaml"), &crds);
+fn each_crd_fits_in_the_last_applied_annotation() {
+    for crd in kvorum::api::crds() {
+        let json = serde_json::to_string(&crd).expect("the CRD serializes");
+        // kubectl writes these characters as six-byte escapes.
+        let bytes = json.len() + 5 * json.matches(['<', '>', '&']).count();
+        assert!(bytes < 250 * 1024, "{} has {bytes} bytes", crd.spec.names.kind);
+    }
 }
 
 /// The rest of install.yaml needs helm and is compared by `manifests/render.sh --check` (make test-kube).
@@ -34,7 +44,8 @@ fn install_yaml_holds_the_crds() {
     let is_crd = |document: &&serde_yaml::Value| document["kind"] == "CustomResourceDefinition";
     let install = read("manifests/install.yaml");
     let installed: Vec<_> = install.iter().filter(is_crd).map(|crd| &crd["spec"]).collect();
-    let crds = read("crds/kvorum.dev_kvorumclusters.yaml");
+    let mut crds = documents(&kvorum::api::crds_yaml().expect("the CRDs serialize"));
+    crds.sort_by_key(|crd| crd["metadata"]["name"].as_str().map(str::to_owned));
     let expected: Vec<_> = crds.iter().filter(is_crd).map(|crd| &crd["spec"]).collect();
     assert!(installed == expected, "manifests/install.yaml is stale: run manifests/render.sh");
 }
@@ -77,26 +88,48 @@ fn the_table_of_flags_in_the_documents_is_the_codes() {
 #[test]
 fn the_api_reference_matches_the_crd() {
     let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
-    let fields = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
     let mut page = format!(
         "# API reference\n\n<!-- Generated from the CRD by `make generate`. Do not edit. -->\n\n\
          `KvorumCluster` (short name `kvc`) is a namespaced resource in `{}/{}`.\n\
          Its name must be a DNS label of at most {} characters that starts with a letter.\n\
-         This page covers the [spec](#spec), the [status](#status) and the [condition reasons](#condition-reasons).\n",
+         This page covers the [spec](#spec), the [status](#status) and the [condition reasons](#condition-reasons).\n\
+         See also [KvorumBackup](api-reference-backup.md) and [KvorumBackupSchedule](api-reference-schedule.md).\n",
         kvorum::api::GROUP,
         kvorum::api::VERSION,
         kvorum::api::NAME_CHARACTERS_MAX,
     );
-    for name in ["spec", "status"] {
-        page +=
-            &format!("\n## {name}\n\n{}\n{}", description(&fields[name]), field_tables(name, &fields[name]));
-    }
+    page += &spec_and_status(&crd);
     page += "\n## Condition reasons\n\n| Reason | Meaning |\n|---|---|\n";
     for reason in kvorum::api::condition_reason_schema()["oneOf"].as_array().expect("a list of reasons") {
         let name = reason["const"].as_str().expect("every reason has a doc comment");
         page += &format!("| `{name}` | {} |\n", description(reason));
     }
     compare(&root().join("docs/api-reference.md"), &page);
+}
+
+#[test]
+fn the_backup_api_references_match_the_crds() {
+    for (crd, suffix) in kvorum::api::crds()[1..].iter().zip(["backup", "schedule"]) {
+        let kind = &crd.spec.names.kind;
+        let short_name = crd.spec.names.short_names.as_ref().expect("the CRD has a short name").join(", ");
+        let page = format!(
+            "# {kind} API reference\n\n<!-- Generated from the CRD by `make generate`. Do not edit. -->\n\n\
+             `{kind}` (short name `{short_name}`) is a namespaced resource in `{}/{}`.\n\
+             See [Back up a cluster](backup.md) for examples, and the [runbook](operations/backup-fails.md) for condition reasons.\n{}",
+            kvorum::api::GROUP,
+            kvorum::api::VERSION,
+            spec_and_status(&serde_json::to_value(crd).expect("the CRD serializes")),
+        );
+        compare(&root().join(format!("docs/api-reference-{suffix}.md")), &page);
+    }
+}
+
+fn spec_and_status(crd: &Value) -> String {
+    let fields = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
+    let section = |name: &str| {
+        format!("\n## {name}\n\n{}\n{}", description(&fields[name]), field_tables(name, &fields[name]))
+    };
+    ["spec", "status"].map(section).concat()
 }
 
 /// Renders the table of an object's fields, followed by a section for each nested object.
@@ -106,8 +139,8 @@ fn field_tables(path: &str, object: &Value) -> String {
     for (name, field) in object["properties"].as_object().expect("an object schema") {
         let path = format!("{path}.{name}");
         let (list, item) = field.get("items").map_or(("", field), |item| ("list of ", item));
-        let kind = if let Some(embedded) = kubernetes_type(&path) {
-            format!("core/v1 `{embedded}`")
+        let kind = if let Some(embedded) = kubernetes_type(item) {
+            embedded.to_owned()
         } else if item.get("properties").is_some() {
             nested += &format!("\n### {path}\n{}", field_tables(&path, item));
             format!("[object](#{})", path.replace('.', "").to_lowercase())
@@ -123,17 +156,31 @@ fn field_tables(path: &str, object: &Value) -> String {
     table + &nested
 }
 
-/// Names the embedded Kubernetes type at `path`. The reference does not expand these.
-fn kubernetes_type(path: &str) -> Option<&'static str> {
-    match path.strip_prefix("spec.pod.")? {
-        "affinity" => Some("Affinity"),
-        "env" => Some("EnvVar"),
-        "imagePullSecrets" => Some("LocalObjectReference"),
-        "resources" => Some("ResourceRequirements"),
-        "tolerations" => Some("Toleration"),
-        "topologySpreadConstraints" => Some("TopologySpreadConstraint"),
-        _ => None,
-    }
+/// Recognizes an embedded Kubernetes type by a distinctive field or by its upstream description. The reference
+/// does not expand these types.
+fn kubernetes_type(schema: &Value) -> Option<&'static str> {
+    let by_field = [
+        ("podAntiAffinity", "core/v1 `Affinity`"),
+        ("valueFrom", "core/v1 `EnvVar`"),
+        ("requests", "core/v1 `ResourceRequirements`"),
+        ("tolerationSeconds", "core/v1 `Toleration`"),
+        ("maxSkew", "core/v1 `TopologySpreadConstraint`"),
+        ("fsGroupChangePolicy", "core/v1 `PodSecurityContext`"),
+        ("allowPrivilegeEscalation", "core/v1 `SecurityContext`"),
+        ("mountPropagation", "core/v1 `VolumeMount`"),
+        ("imagePullPolicy", "core/v1 `Container`"),
+        ("emptyDir", "core/v1 `Volume`"),
+        ("ipBlock", "networking/v1 `NetworkPolicyPeer`"),
+        ("matchExpressions", "meta/v1 `LabelSelector`"),
+    ];
+    let by_description = [
+        ("LocalObjectReference ", "core/v1 `LocalObjectReference`"),
+        ("Condition contains ", "meta/v1 `Condition`"),
+    ];
+    let found = by_field.iter().find(|(field, _)| schema["properties"].get(field).is_some());
+    let found =
+        found.or_else(|| by_description.iter().find(|(start, _)| description(schema).starts_with(start)));
+    found.map(|(_, name)| *name)
 }
 
 fn leaf_type(schema: &Value) -> String {
@@ -143,6 +190,9 @@ fn leaf_type(schema: &Value) -> String {
     }
     if let Some(value) = schema.get("additionalProperties") {
         return format!("map of {}", leaf_type(value));
+    }
+    if schema["x-kubernetes-int-or-string"] == true {
+        return "integer or string".to_owned();
     }
     let kind = schema["type"].as_str().expect("every field has a type");
     match (schema["minimum"].as_f64(), schema["maximum"].as_f64()) {

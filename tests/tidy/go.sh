@@ -13,8 +13,8 @@ if [[ -n $unformatted ]]; then
 fi
 
 for program in */main.go; do
-  # Vetting this wrapper would compile all of Kubernetes.
-  [[ $program != kube/main.go ]] || continue
+  # Vetting these wrappers would compile Kubernetes and cert-manager.
+  [[ $program != kube/main.go && $program != cert-manager/main.go ]] || continue
   # -trimpath shares the build cache with build.sh.
   "$bin/go" -C "$(dirname "$program")" vet -trimpath .
 done

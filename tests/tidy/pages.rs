@@ -54,7 +54,8 @@ fn each_runbook_starts_with_its_symptom_and_is_indexed() {
     for page in pages_in("docs/operations").into_iter().filter(|page| *page != index) {
         let text = read(&page);
         let first = text.split("\n\n").nth(1).unwrap_or_default();
-        assert!(first.contains("`kubectl get kvc`"), "{} starts with: {first}", page.display());
+        let has_symptom = ["`kubectl get kvc`", "`kubectl get kvbs`"].iter().any(|get| first.contains(get));
+        assert!(has_symptom, "{} starts with: {first}", page.display());
         assert!(links.iter().any(|link| page.ends_with(link)), "{} is not in the index", page.display());
     }
 }

@@ -1,0 +1,215 @@
+//! `KvorumBackupSchedule`: periodic backups and continuous archiving.
+
+#![expect(unreachable_pub, reason = "the schema derive repeats each type inside a function")]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::backup::{
+    BackupFailure, BackupRetention, KvorumBackupSpec, default_backoff_limit, default_timeout_seconds,
+};
+use crate::store::{BackupStore, HelperPodSettings};
+
+/// When and where to back up a cluster. Backups of one schedule never overlap.
+#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[kube(
+    group = "kvorum.dev",
+    version = "v1alpha1",
+    kind = "KvorumBackupSchedule",
+    namespaced,
+    shortname = "kvbs",
+    category = "kvorum",
+    doc = "Periodic backups and continuous archiving of a KvorumCluster. Deleting this resource does not delete stored backups.",
+    derive = "PartialEq",
+    status = "KvorumBackupScheduleStatus",
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterName"),
+    printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule"),
+    printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
+    printcolumn(name = "Archiving", type_ = "string", json_path = ".status.conditions[?(@.type=='Archiving')].status"),
+    printcolumn(name = "Last-Success", type_ = "date", json_path = ".status.lastSuccessfulTime"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Next", type_ = "string", json_path = ".status.nextScheduleTime", priority = 1),
+    printcolumn(name = "Recoverable-From", type_ = "string", json_path = ".status.recoverableWindow.firstTime", priority = 1),
+    validation = Rule::new("self.metadata.name.size() <= 63")
+        .message("metadata.name must be at most 63 characters because it is used as a label value"),
+)]
+#[serde(rename_all = "camelCase")]
+pub struct KvorumBackupScheduleSpec {
+    /// Name of the KvorumCluster in the same namespace. Immutable.
+    #[schemars(length(min = 1, max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("spec.clusterName is immutable; create another KvorumBackupSchedule"))]
+    pub cluster_name: String,
+
+    /// Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@weekly`, `@monthly`
+    /// or `@yearly`.
+    #[schemars(length(min = 1, max = 256))]
+    #[x_kube(validation = Rule::new("self.matches('^(@(hourly|daily|weekly|monthly|yearly)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')")
+        .message(Message::Expression("'spec.schedule is ' + self + ': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @weekly, @monthly or @yearly'".into())))]
+    pub schedule: String,
+
+    /// IANA time zone of `schedule`, such as `Europe/Berlin`. Defaults to `UTC`.
+    #[serde(default = "default_time_zone")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: String,
+
+    /// Stops new backups from starting. A backup in progress and archiving continue. Defaults to false.
+    #[serde(default)]
+    pub suspend: bool,
+
+    /// Takes a backup at once if the schedule is new, if `store` changes, or if you change the settings of a
+    /// backup that failed. Defaults to true.
+    #[serde(default = "default_immediate")]
+    pub immediate: bool,
+
+    /// Skips a backup that cannot start within this many seconds of its scheduled time. By default, the most
+    /// recent missed backup starts as soon as possible.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 10))]
+    pub starting_deadline_seconds: Option<i32>,
+
+    /// Where to store the backups and the archive. After a change, the old store is left as it is.
+    pub store: BackupStore,
+
+    /// Deletes older backups and archived changes from the store after each verified backup. By default
+    /// nothing is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<BackupRetention>,
+
+    /// Archives every change, for point-in-time recovery. Set it to `{}` to enable it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveSettings>,
+
+    /// Number of succeeded KvorumBackup resources to keep. It does not affect stored backups. Defaults to 10.
+    #[serde(default = "default_successful_history_limit")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub successful_history_limit: i32,
+
+    /// Number of failed KvorumBackup resources to keep. Defaults to 3.
+    #[serde(default = "default_failed_history_limit")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub failed_history_limit: i32,
+
+    /// Number of retries of each backup. Defaults to 3.
+    #[serde(default = "default_backoff_limit")]
+    #[schemars(range(min = 0, max = 20))]
+    pub backoff_limit: i32,
+
+    /// Time limit of each backup in seconds, including waits and retries. Defaults to 3600.
+    #[serde(default = "default_timeout_seconds")]
+    #[schemars(range(min = 10, max = 86_400))]
+    pub timeout_seconds: i32,
+
+    /// Settings for the backup and archiver Pods. A change restarts the archiver.
+    #[serde(default, skip_serializing_if = "HelperPodSettings::is_default")]
+    pub pod: HelperPodSettings,
+}
+
+impl KvorumBackupScheduleSpec {
+    /// Returns the spec of a manual backup with this schedule's settings. Retention does not apply to it.
+    pub fn backup_spec(&self) -> KvorumBackupSpec {
+        KvorumBackupSpec {
+            cluster_name: self.cluster_name.clone(),
+            store: self.store.clone(),
+            schedule_name: None,
+            retention: None,
+            backoff_limit: self.backoff_limit,
+            timeout_seconds: self.timeout_seconds,
+            pod: self.pod.clone(),
+        }
+    }
+}
+
+/// Settings for continuous archiving.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveSettings {
+    /// Longest time that a change waits before it is uploaded, in seconds. Lower values lose fewer writes in
+    /// a disaster, but create more objects. Defaults to 5.
+    #[serde(default = "default_flush_interval_seconds")]
+    #[schemars(range(min = 1, max = 3600))]
+    pub flush_interval_seconds: i32,
+}
+
+/// Most recently observed state of the schedule. Only the operator writes it.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct KvorumBackupScheduleStatus {
+    /// Generation of the spec that this status describes; -1 before the first reconcile.
+    #[serde(default)]
+    pub observed_generation: i64,
+
+    /// When a backup was last started or skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_schedule_time: Option<Time>,
+
+    /// When the next backup is due. Absent while the schedule is suspended or invalid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_schedule_time: Option<Time>,
+
+    /// When a backup last succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_successful_time: Option<Time>,
+
+    /// Name of the KvorumBackup that last succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_successful_backup: Option<String>,
+
+    /// The most recent failure. The next successful backup clears it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<BackupFailure>,
+
+    /// Name of the KvorumBackup in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_backup: Option<String>,
+
+    /// Newest unbroken range for point-in-time recovery, as last reported by the archiver. Its end is updated
+    /// at most every 30 seconds, and only after writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recoverable_window: Option<RecoverableWindow>,
+
+    /// `Ready` is true while backups are scheduled and none is failing. `Archiving` is true while changes
+    /// reach the store, and is absent without `spec.archive`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    pub conditions: Vec<Condition>,
+}
+
+/// An inclusive range of restore targets.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct RecoverableWindow {
+    /// Oldest revision that you can restore to.
+    pub first_revision: i64,
+
+    /// Earliest time that you can restore to.
+    pub first_time: Time,
+
+    /// Newest revision that you can restore to.
+    pub last_revision: i64,
+
+    /// Latest time that you can restore to.
+    pub last_time: Time,
+}
+
+fn default_time_zone() -> String {
+    "UTC".to_owned()
+}
+
+fn default_immediate() -> bool {
+    true
+}
+
+fn default_successful_history_limit() -> i32 {
+    10
+}
+
+fn default_failed_history_limit() -> i32 {
+    3
+}
+
+fn default_flush_interval_seconds() -> i32 {
+    5
+}
