@@ -1,0 +1,225 @@
+//! Runs a `KvorumBackup`: one Pod per attempt, with exponential backoff and an overall timeout.
+//!
+//! A Pod's name contains the attempt number, and all attempts use the same name in the store. Repeating any step
+//! after an operator restart therefore cannot produce a second backup.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use kvorum_api::{BackupFailure, BackupPhase, ConditionStatus, KvorumBackup, KvorumBackupStatus};
+use kvorum_core::transfer::{Outcome, SaveResult};
+
+use super::pod::{PodState, is_outdated, pod_state};
+use super::{Cause, check_store, condition, creation_time, timestamped, whole_seconds};
+use crate::report::Event;
+
+pub(super) const SUCCEEDED: &str = "Succeeded";
+pub(super) const PRUNED: &str = "Pruned";
+const STARTING: &str = "Starting";
+const RUNNING: &str = "Running";
+
+/// Failures that a retry cannot fix.
+const PERMANENT_REASONS: &[&str] = &["InvalidArgument", "BackupExists", "UnsupportedVersion"];
+
+/// How long the Pod of a failed backup is kept for its log.
+const FAILED_POD_TTL: SignedDuration = SignedDuration::from_hours(1);
+
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
+const FINISHED_INTERVAL: Duration = Duration::from_secs(600);
+
+pub struct ObservedBackup<'a> {
+    pub backup: &'a KvorumBackup,
+    /// The Pods that the backup owns.
+    pub pods: &'a [Pod],
+    pub desired_hash: Option<&'a str>,
+    /// Why no Pod can be created.
+    pub blocker: Option<&'a Cause>,
+    pub now: Timestamp,
+}
+
+#[derive(Debug, Default)]
+pub struct BackupPlan {
+    pub status: KvorumBackupStatus,
+    pub create_pod: bool,
+    /// To delete after the status is written, because they hold the result until then.
+    pub delete_pods: Vec<String>,
+    pub events: Vec<Event>,
+    pub requeue_after: Duration,
+}
+
+/// Returns the backup's name in the store. The name of a manual backup's resource may be reused later.
+pub fn backup_id(backup: &KvorumBackup) -> String {
+    match backup.spec.schedule_name {
+        Some(_) => backup.name_any(),
+        None => timestamped(&backup.name_any(), creation_time(backup)),
+    }
+}
+
+/// Returns the name of the current attempt's Pod.
+pub fn pod_name(backup: &KvorumBackup) -> String {
+    let attempt = backup.status.as_ref().map_or(0, |status| status.failed_attempts).saturating_add(1);
+    format!("{}-{:.5}-{attempt}", backup.name_any(), backup.uid().unwrap_or_default())
+}
+
+pub fn is_finished(status: &KvorumBackupStatus) -> bool {
+    matches!(status.phase, Some(BackupPhase::Succeeded | BackupPhase::Failed))
+}
+
+/// Returns what holds up an unfinished backup.
+pub(super) fn delay_cause(status: &KvorumBackupStatus) -> Option<Cause> {
+    let succeeded = condition::find(&status.conditions, SUCCEEDED)?;
+    (![STARTING, RUNNING].contains(&succeeded.reason.as_str())).then(|| succeeded.into())
+}
+
+pub fn plan(observed: &ObservedBackup) -> BackupPlan {
+    let now = whole_seconds(observed.now);
+    let mut plan =
+        BackupPlan { status: observed.backup.status.clone().unwrap_or_default(), ..Default::default() };
+    plan.status.observed_generation = observed.backup.metadata.generation.unwrap_or_default();
+    if !is_finished(&plan.status) {
+        plan.advance(observed, now);
+    }
+    for condition in &mut plan.status.conditions {
+        condition.observed_generation = Some(plan.status.observed_generation);
+    }
+    let live_pods = observed.pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let unneeded = live_pods.filter(|pod| !needs_pod(&plan.status, pod, observed));
+    plan.delete_pods = unneeded.map(ResourceExt::name_any).collect();
+    plan.requeue_after = if is_finished(&plan.status) { FINISHED_INTERVAL } else { ACTIVE_INTERVAL };
+    plan
+}
+
+fn needs_pod(status: &KvorumBackupStatus, pod: &Pod, observed: &ObservedBackup) -> bool {
+    status.pod_name == pod.metadata.name
+        && match (pod_state(pod), &status.completion_time) {
+            (PodState::Failed(_), Some(end)) => observed.now.duration_since(end.0) < FAILED_POD_TTL,
+            (_, Some(_)) => false,
+            (PodState::Starting | PodState::Stuck(_), None) => !is_outdated(pod, observed.desired_hash),
+            (_, None) => true,
+        }
+}
+
+fn is_backing_off(status: &KvorumBackupStatus, now: Timestamp) -> bool {
+    let delay = SignedDuration::from_secs(5 << status.failed_attempts.clamp(1, 6));
+    status.last_failure.as_ref().is_some_and(|failure| now.duration_since(failure.time.0) < delay)
+}
+
+impl BackupPlan {
+    fn advance(&mut self, observed: &ObservedBackup, now: Timestamp) {
+        let spec = &observed.backup.spec;
+        let start = self.status.start_time.get_or_insert(Time(now)).0;
+        if let Err(message) = check_store("spec.store", &spec.store) {
+            return self.fail(BackupPhase::Failed, &Cause::new("InvalidSpec", message), now);
+        }
+        let name = pod_name(observed.backup);
+        match (observed.pods.iter().find(|pod| pod.name_any() == name), observed.blocker) {
+            (Some(pod), _) => self.follow_pod(pod, spec.backoff_limit, now),
+            (None, _) if is_backing_off(&self.status, now) => {}
+            (None, Some(blocker)) => self.report(BackupPhase::Pending, blocker, now),
+            (None, None) => {
+                self.create_pod = true;
+                self.report_starting(&name, now);
+                self.status.pod_name = Some(name);
+            }
+        }
+        if !is_finished(&self.status)
+            && now.duration_since(start).as_secs() >= i64::from(spec.timeout_seconds)
+        {
+            let last = condition::find(&self.status.conditions, SUCCEEDED).map_or("", |last| &last.message);
+            let message =
+                format!("The backup exceeded spec.timeoutSeconds ({}): {last}", spec.timeout_seconds);
+            self.create_pod = false;
+            self.fail(BackupPhase::Failed, &Cause::new("TimedOut", message), now);
+        }
+    }
+
+    fn follow_pod(&mut self, pod: &Pod, backoff_limit: i32, now: Timestamp) {
+        let name = pod.name_any();
+        self.status.pod_name = Some(name.clone());
+        let is_terminating = pod.metadata.deletion_timestamp.is_some();
+        let cause = match pod_state(pod) {
+            PodState::Succeeded(result) => match serde_json::from_str(&result) {
+                Ok(Outcome::Succeeded(result)) => return self.succeed(result, now),
+                _ => Cause::new(
+                    "PodFailed",
+                    format!("Pod {name} exited without a result; check spec.pod.image"),
+                ),
+            },
+            // Replacing a Pod that never ran does not use up an attempt.
+            _ if is_terminating && self.status.phase != Some(BackupPhase::Running) => return,
+            // On a lost node, the Pod would stay Running forever.
+            _ if is_terminating => Cause::new("Interrupted", format!("Pod {name} was deleted or evicted")),
+            PodState::Failed(cause) => cause,
+            PodState::Starting => return self.report_starting(&name, now),
+            PodState::Stuck(cause) => return self.report(BackupPhase::Pending, &cause, now),
+            PodState::Running => {
+                let cause =
+                    Cause::new(RUNNING, format!("Pod {name} is uploading and verifying the snapshot"));
+                return self.report(BackupPhase::Running, &cause, now);
+            }
+        };
+        let retries =
+            self.status.failed_attempts < backoff_limit && !PERMANENT_REASONS.contains(&&*cause.reason);
+        self.status.failed_attempts = self.status.failed_attempts.saturating_add(1);
+        self.fail(if retries { BackupPhase::Pending } else { BackupPhase::Failed }, &cause, now);
+    }
+
+    fn succeed(&mut self, SaveResult { backup, pruned, prune_error }: SaveResult, now: Timestamp) {
+        let message = format!("Stored and verified backup {} at revision {}", backup.name, backup.revision);
+        self.report(BackupPhase::Succeeded, &Cause::new("Verified", message), now);
+        let status = &mut self.status;
+        status.backup_id = Some(backup.name);
+        status.cluster_id = Some(backup.cluster_id);
+        status.revision = Some(backup.revision);
+        status.size_bytes = backup.size_bytes.try_into().ok();
+        status.snapshot_time = Some(Time(whole_seconds(backup.time)));
+        let (result, cause) = match (prune_error, pruned) {
+            (Some(error), _) => {
+                let cause = Cause::new("RetentionFailed", format!("Cannot delete old backups: {error}"));
+                self.events.push(cause.event(true));
+                (ConditionStatus::False, cause)
+            }
+            (None, Some(pruned)) => {
+                status.oldest_retained_time = pruned.oldest_kept.map(whole_seconds).map(Time);
+                let message =
+                    format!("Backups kept: {}, deleted: {}", pruned.kept_backups, pruned.deleted_backups);
+                (ConditionStatus::True, Cause::new("RetentionApplied", message))
+            }
+            (None, None) => return,
+        };
+        condition::set(&mut status.conditions, PRUNED, result, &cause, status.observed_generation, now);
+    }
+
+    fn fail(&mut self, phase: BackupPhase, cause: &Cause, now: Timestamp) {
+        let Cause { reason, message } = cause.clone();
+        self.status.last_failure = Some(BackupFailure { time: Time(now), reason, message });
+        self.report(phase, cause, now);
+    }
+
+    fn report_starting(&mut self, pod: &str, now: Timestamp) {
+        self.report(
+            BackupPhase::Pending,
+            &Cause::new(STARTING, format!("Waiting for Pod {pod} to start")),
+            now,
+        );
+    }
+
+    fn report(&mut self, phase: BackupPhase, cause: &Cause, now: Timestamp) {
+        let status = &mut self.status;
+        status.phase = Some(phase);
+        status.completion_time = is_finished(status).then_some(Time(now));
+        let result = match phase {
+            BackupPhase::Succeeded => ConditionStatus::True,
+            BackupPhase::Failed => ConditionStatus::False,
+            BackupPhase::Pending | BackupPhase::Running => ConditionStatus::Unknown,
+        };
+        let changed =
+            condition::set(&mut status.conditions, SUCCEEDED, result, cause, status.observed_generation, now);
+        if changed && cause.reason != STARTING {
+            self.events.push(cause.event(matches!(phase, BackupPhase::Pending | BackupPhase::Failed)));
+        }
+    }
+}

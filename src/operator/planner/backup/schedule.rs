@@ -1,0 +1,256 @@
+//! Decides when a schedule creates and deletes `KvorumBackup` resources.
+//!
+//! A scheduled time stays due until a backup starts after it. Runs that were missed during an outage, a
+//! suspension or a slow backup therefore collapse into one.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{Resource, ResourceExt};
+use kvorum_api::{
+    BackupPhase, BackupStore, ConditionStatus, KvorumBackup, KvorumBackupSchedule,
+    KvorumBackupScheduleStatus, KvorumBackupSpec, KvorumBackupStatus,
+};
+
+use super::archive::{self, ObservedArchiver};
+use super::attempt::{PRUNED, delay_cause, is_finished};
+use super::cron::ZonedCron;
+use super::{Cause, ClusterState, check_store, condition, creation_time, timestamped, whole_seconds};
+use crate::report::Event;
+
+/// The label with the name of the schedule that created a backup.
+pub const SCHEDULE_LABEL: &str = "kvorum.dev/schedule";
+
+/// The annotation with the generation of the schedule that created a backup.
+const SCHEDULE_GENERATION: &str = "kvorum.dev/schedule-generation";
+
+const SUSPENDED: &str = "Suspended";
+
+/// How often the cached cluster and the archiver are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+pub struct ObservedSchedule<'a> {
+    pub schedule: &'a KvorumBackupSchedule,
+    pub cluster: &'a ClusterState,
+    /// The backups that the schedule owns.
+    pub backups: &'a [KvorumBackup],
+    /// Why the API server rejected a new backup.
+    pub rejection: Option<Cause>,
+    pub archiver: ObservedArchiver<'a>,
+    pub now: Timestamp,
+}
+
+#[derive(Debug, Default)]
+pub struct SchedulePlan {
+    pub status: KvorumBackupScheduleStatus,
+    pub create_backup: Option<KvorumBackup>,
+    pub delete_backups: Vec<String>,
+    pub create_archiver: bool,
+    pub delete_pods: Vec<String>,
+    pub events: Vec<Event>,
+    pub requeue_after: Duration,
+}
+
+pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
+    let (schedule, spec, now) = (observed.schedule, &observed.schedule.spec, whole_seconds(observed.now));
+    let mut plan = SchedulePlan { status: schedule.status.clone().unwrap_or_default(), ..Default::default() };
+    plan.status.observed_generation = schedule.metadata.generation.unwrap_or_default();
+    let history = History::new(observed.backups);
+    history.summarize(&mut plan.status);
+    plan.delete_backups = history.expired(schedule);
+
+    let cron = check_store("spec.store", &spec.store)
+        .and_then(|()| ZonedCron::parse(&spec.schedule, &spec.time_zone));
+    let next = cron.as_ref().ok().filter(|_| !spec.suspend).and_then(|cron| cron.next(now));
+    plan.status.next_schedule_time = next.map(Time);
+    let until_next = next.map(|next| next.duration_since(observed.now).unsigned_abs());
+    plan.requeue_after = until_next.map_or(POLL_INTERVAL, |wait| wait.min(POLL_INTERVAL));
+
+    let problem = match (cron, observed.cluster.blocker().or(observed.rejection.as_ref())) {
+        (Err(message), _) => Some(Cause::new("InvalidSpec", message)),
+        _ if spec.suspend => Some(Cause::new(SUSPENDED, "spec.suspend is true, so no backup starts")),
+        (_, Some(blocker)) => Some(blocker.clone()),
+        (Ok(cron), None) => {
+            plan.start_if_due(schedule, &cron, &history, now);
+            history.problem(&plan.status)
+        }
+    };
+    let (ready, cause) = match (problem, &plan.status.active_backup) {
+        (Some(problem), _) => (ConditionStatus::False, problem),
+        (None, Some(name)) if plan.status.last_successful_time.is_none() => {
+            (ConditionStatus::Unknown, Cause::new("FirstBackup", format!("Waiting for KvorumBackup {name}")))
+        }
+        (None, _) => (ConditionStatus::True, Cause::new("Scheduled", "Backups are scheduled")),
+    };
+    plan.report("Ready", ready, &cause, now);
+    archive::plan(observed, &mut plan, now);
+    plan
+}
+
+impl SchedulePlan {
+    fn start_if_due(
+        &mut self,
+        schedule: &KvorumBackupSchedule,
+        cron: &ZonedCron,
+        history: &History,
+        now: Timestamp,
+    ) {
+        if let Some(active) = history.active() {
+            // Otherwise a typo in the store would block the corrected schedule until the timeout.
+            if phase(active) != BackupPhase::Running && is_outdated(active, schedule) {
+                self.delete_backups.push(active.name_any());
+                self.start(schedule, now, now);
+            }
+            return;
+        }
+        let newest = history.newest_first.first().copied();
+        let last_run = self.status.last_schedule_time.as_ref().map(|time| time.0);
+        let was_changed = newest.is_some_and(|newest| {
+            is_outdated(newest, schedule)
+                && (phase(newest) == BackupPhase::Failed || newest.spec.store != schedule.spec.store)
+        });
+        if schedule.spec.immediate && (last_run.is_none() || was_changed) {
+            return self.start(schedule, now, now);
+        }
+        let since = last_run.unwrap_or_else(|| creation_time(schedule));
+        let Some(due) = cron.latest(now).filter(|due| *due > since) else { return };
+        self.status.last_schedule_time = Some(Time(now));
+        let name = timestamped(&schedule.name_any(), due);
+        match schedule.spec.starting_deadline_seconds {
+            _ if newest.is_some_and(|newest| newest.name_any() == name) => {}
+            Some(deadline) if now.duration_since(due).as_secs() > i64::from(deadline) => {
+                let message = format!(
+                    "Skipped the backup due at {due}: spec.startingDeadlineSeconds ({deadline}) has passed"
+                );
+                self.events.push(Cause::new("MissedSchedule", message).event(true));
+            }
+            _ => self.start(schedule, due, now),
+        }
+    }
+
+    fn start(&mut self, schedule: &KvorumBackupSchedule, due: Timestamp, now: Timestamp) {
+        let name = timestamped(&schedule.name_any(), due);
+        let mut backup = KvorumBackup::new(&name, backup_spec(schedule));
+        backup.metadata.namespace = schedule.namespace();
+        backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
+        backup.labels_mut().insert(SCHEDULE_LABEL.to_owned(), schedule.name_any());
+        backup
+            .annotations_mut()
+            .insert(SCHEDULE_GENERATION.to_owned(), self.status.observed_generation.to_string());
+        self.create_backup = Some(backup);
+        self.events.push(Cause::new("BackupCreated", format!("Created KvorumBackup {name}")).event(false));
+        self.status.active_backup = Some(name);
+        self.status.last_schedule_time = Some(Time(now));
+    }
+
+    pub(super) fn report(&mut self, kind: &str, result: ConditionStatus, cause: &Cause, now: Timestamp) {
+        let generation = self.status.observed_generation;
+        let changed = condition::set(&mut self.status.conditions, kind, result, cause, generation, now);
+        let event = cause.event(result == ConditionStatus::False && cause.reason != SUSPENDED);
+        if changed && result != ConditionStatus::Unknown && !self.events.contains(&event) {
+            self.events.push(event);
+        }
+    }
+}
+
+fn backup_spec(schedule: &KvorumBackupSchedule) -> KvorumBackupSpec {
+    KvorumBackupSpec {
+        schedule_name: Some(schedule.name_any()),
+        retention: schedule.spec.retention.clone(),
+        ..schedule.spec.backup_spec()
+    }
+}
+
+/// Also compares generations, so that a mutating webhook cannot cause endless replacements.
+fn is_outdated(backup: &KvorumBackup, schedule: &KvorumBackupSchedule) -> bool {
+    let generation = backup.annotations().get(SCHEDULE_GENERATION).and_then(|text| text.parse::<i64>().ok());
+    generation != schedule.metadata.generation && backup.spec != backup_spec(schedule)
+}
+
+fn phase(backup: &KvorumBackup) -> BackupPhase {
+    backup.status.as_ref().and_then(|status| status.phase).unwrap_or(BackupPhase::Pending)
+}
+
+/// The backups of one schedule.
+struct History<'a> {
+    newest_first: Vec<&'a KvorumBackup>,
+}
+
+impl<'a> History<'a> {
+    fn new(backups: &'a [KvorumBackup]) -> Self {
+        let mut newest_first: Vec<_> =
+            backups.iter().filter(|backup| backup.metadata.deletion_timestamp.is_none()).collect();
+        newest_first.sort_by_key(|backup| Reverse((creation_time(*backup), &backup.metadata.name)));
+        Self { newest_first }
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = &'a KvorumBackup> {
+        self.newest_first.iter().copied().filter(|backup| !backup.status.as_ref().is_some_and(is_finished))
+    }
+
+    fn active(&self) -> Option<&'a KvorumBackup> {
+        self.unfinished().next()
+    }
+
+    fn in_phase(
+        &self,
+        wanted: BackupPhase,
+    ) -> impl Iterator<Item = (&'a KvorumBackup, &'a KvorumBackupStatus)> {
+        let matching = self.newest_first.iter().copied().filter(move |backup| phase(backup) == wanted);
+        matching.filter_map(|backup| Some((backup, backup.status.as_ref()?)))
+    }
+
+    /// Merges the results into the status. They only move forward, so deleting a resource hides no failure.
+    fn summarize(&self, status: &mut KvorumBackupScheduleStatus) {
+        status.active_backup = self.active().map(ResourceExt::name_any);
+        let created = self.newest_first.first().map(|backup| Time(creation_time(*backup)));
+        status.last_schedule_time = status.last_schedule_time.take().max(created);
+        if let Some((backup, result)) = self.in_phase(BackupPhase::Succeeded).next()
+            && result.completion_time > status.last_successful_time
+        {
+            status.last_successful_time.clone_from(&result.completion_time);
+            status.last_successful_backup = Some(backup.name_any());
+        }
+        let failures =
+            self.newest_first.iter().filter_map(|backup| backup.status.as_ref()?.last_failure.clone());
+        let newest = failures.chain(status.last_failure.take()).max_by_key(|failure| failure.time.0);
+        status.last_failure =
+            newest.filter(|failure| Some(&failure.time) > status.last_successful_time.as_ref());
+    }
+
+    fn problem(&self, status: &KvorumBackupScheduleStatus) -> Option<Cause> {
+        let delay = self.active().and_then(|backup| delay_cause(backup.status.as_ref()?));
+        delay.or_else(|| status.last_failure.as_ref().map(Cause::from)).or_else(|| {
+            let (_, newest) = self.in_phase(BackupPhase::Succeeded).next()?;
+            condition::find(&newest.conditions, PRUNED)
+                .filter(|pruned| pruned.status == "False")
+                .map(Cause::from)
+        })
+    }
+
+    /// Returns the resources that exceed a history limit, were replaced, or whose data retention has deleted.
+    /// The newest successful backup is never among them.
+    fn expired(&self, schedule: &KvorumBackupSchedule) -> Vec<String> {
+        let limit = |limit: i32| usize::try_from(limit).unwrap_or(0).max(1);
+        let failed = self.in_phase(BackupPhase::Failed).skip(limit(schedule.spec.failed_history_limit));
+        let mut expired: Vec<_> = failed.map(|(backup, _)| backup).chain(self.unfinished().skip(1)).collect();
+        let mut succeeded = self.in_phase(BackupPhase::Succeeded).enumerate();
+        if let Some((_, (newest, result))) = succeeded.next() {
+            for (index, (backup, status)) in succeeded {
+                let is_pruned = is_same_location(&backup.spec.store, &newest.spec.store)
+                    && status.snapshot_time < result.oldest_retained_time;
+                if is_pruned || index >= limit(schedule.spec.successful_history_limit) {
+                    expired.push(backup);
+                }
+            }
+        }
+        expired.into_iter().map(ResourceExt::name_any).collect()
+    }
+}
+
+/// Returns whether two stores hold the same data, regardless of their credentials.
+fn is_same_location(a: &BackupStore, b: &BackupStore) -> bool {
+    a.url == b.url && a.endpoint == b.endpoint && a.persistent_volume_claim == b.persistent_volume_claim
+}

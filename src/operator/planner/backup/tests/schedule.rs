@@ -1,0 +1,125 @@
+//! When an hourly schedule creates and deletes backups.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use kvorum_api::{KvorumBackup, KvorumBackupSchedule, KvorumBackupStatus};
+
+use super::*;
+use crate::backup::archive::ObservedArchiver;
+use crate::backup::schedule::{ObservedSchedule, SchedulePlan, plan};
+
+struct Fixture {
+    schedule: KvorumBackupSchedule,
+    cluster: ClusterState,
+    backups: Vec<KvorumBackup>,
+}
+
+impl Fixture {
+    fn new(mut spec: Value) -> Self {
+        spec["schedule"] = json!("@hourly");
+        Self { schedule: resource(spec), cluster: ClusterState::Serving, backups: Vec::new() }
+    }
+
+    fn plan(&self, time: &str) -> SchedulePlan {
+        let Self { schedule, cluster, backups } = self;
+        let archiver = ObservedArchiver::default();
+        plan(&ObservedSchedule { schedule, cluster, backups, rejection: None, archiver, now: at(time) })
+    }
+
+    /// Applies a plan and returns the times in the backups' names. Checks that a crash before the status write
+    /// creates no second backup.
+    fn step(&mut self, time: &str) -> String {
+        let plan = self.plan(time);
+        if let Some(mut backup) = plan.create_backup {
+            backup.metadata.creation_timestamp = Some(Time(at(time)));
+            self.backups.push(backup);
+        }
+        let after_crash = self.plan(time);
+        assert_eq!((after_crash.create_backup, &after_crash.delete_backups), (None, &plan.delete_backups));
+        self.backups.retain(|backup| !plan.delete_backups.contains(&backup.name_any()));
+        self.schedule.status = parse(json!(plan.status));
+        assert_eq!(self.plan(time).status, plan.status);
+        let times =
+            self.backups.iter().map(|backup| backup.name_any()["db-20260601-".len()..][..4].to_owned());
+        times.collect::<Vec<_>>().join(" ")
+    }
+
+    fn finish(&mut self, time: &str, phase: &str) -> &mut KvorumBackupStatus {
+        let failure =
+            (phase == "Failed").then(|| json!({ "time": at(time), "reason": "TimedOut", "message": "" }));
+        let status = json!({ "phase": phase, "completionTime": at(time), "snapshotTime": at(time), "lastFailure": failure });
+        self.backups.last_mut().unwrap().status.insert(parse(status))
+    }
+
+    fn ready(&self) -> String {
+        summary(&self.schedule.status.as_ref().unwrap().conditions, "Ready")
+    }
+}
+
+#[test]
+fn backups_start_at_once_then_on_time_and_never_overlap() {
+    let mut db = Fixture::new(json!({}));
+    assert_eq!([db.step("10:30:00"), db.ready()], ["1030", "Unknown FirstBackup"]);
+    db.finish("10:31:00", "Succeeded");
+    assert_eq!([db.step("10:59:58"), db.ready()], ["1030", "True Scheduled"]);
+    assert_eq!(db.plan("10:59:58.5").requeue_after.as_millis(), 1500);
+    assert_eq!([db.step("11:00:00"), db.step("13:10:00")], ["1030 1100"; 2]);
+    db.finish("13:20:00", "Succeeded");
+    assert_eq!(db.step("13:20:00"), "1030 1100 1300");
+}
+
+#[test]
+fn missed_runs_collapse_into_one_unless_the_deadline_has_passed() {
+    for (deadline, expected, event) in [(None, "1400", "BackupCreated"), (Some(60), "", "MissedSchedule")] {
+        let mut db = Fixture::new(json!({ "immediate": false, "startingDeadlineSeconds": deadline }));
+        assert_eq!(db.step("10:30:00"), "");
+        db.schedule.spec.suspend = true;
+        assert_eq!([db.step("12:00:00"), db.ready()], ["", "False Suspended"]);
+        (db.schedule.spec.suspend, db.cluster) = (false, ClusterState::of("db", None));
+        assert_eq!([db.step("13:00:00"), db.ready()], ["", "False ClusterNotFound"]);
+        db.cluster = ClusterState::Serving;
+        assert_eq!(db.plan("14:05:00").events[0].reason, event);
+        assert_eq!(db.step("14:05:00"), expected);
+        assert!(db.plan("14:06:00").events.is_empty());
+    }
+}
+
+#[test]
+fn failures_never_displace_the_last_success_and_stay_visible() {
+    let mut db = Fixture::new(json!({ "successfulHistoryLimit": 1, "failedHistoryLimit": 1 }));
+    for (hour, phase) in [(11, "Succeeded"), (12, "Succeeded"), (13, "Failed"), (14, "Failed")] {
+        db.step(&format!("{hour}:00:00"));
+        db.finish(&format!("{hour}:01:00"), phase);
+    }
+    assert_eq!(db.step("14:02:00"), "1200 1400");
+    db.backups.clear();
+    assert_eq!([db.step("14:03:00"), db.ready()], ["", "False TimedOut"]);
+    db.step("15:00:00");
+    db.finish("15:01:00", "Succeeded");
+    assert_eq!([db.step("15:02:00"), db.ready()], ["1500", "True Scheduled"]);
+}
+
+#[test]
+fn retention_removes_the_resources_of_its_own_store_only() {
+    let mut db = Fixture::new(json!({}));
+    for time in ["11:00:00", "12:00:00", "13:00:00", "14:00:00"] {
+        db.step(time);
+        db.finish(time, "Succeeded");
+    }
+    db.backups[0].spec.store.url = Some("s3://previous".into());
+    db.finish("14:00:00", "Succeeded").oldest_retained_time = Some(Time(at("13:00:00")));
+    assert_eq!(db.step("14:01:00"), "1100 1300 1400");
+}
+
+#[test]
+fn a_corrected_store_is_tried_at_once() {
+    for (phase, expected) in [("Pending", "1035"), ("Running", "1030"), ("Failed", "1030 1035")] {
+        let mut db = Fixture::new(json!({}));
+        db.step("10:30:00");
+        db.finish("10:31:00", phase);
+        db.schedule.spec.store.credentials_secret = Some("corrected".into());
+        assert_eq!(db.step("10:34:00"), "1030", "the generation is unchanged");
+        db.schedule.metadata.generation = Some(2);
+        assert_eq!(db.step("10:35:00"), expected);
+    }
+}
