@@ -69,6 +69,11 @@ resources:
   limits:
     memory: 256Mi
 
+# Both are merged into defaults that meet the restricted Pod Security Standard.
+# null runs the operator as user and group 65532. On OpenShift, set {} to let it assign the IDs.
+podSecurityContext: null
+securityContext: {}
+
 nameOverride: ""
 fullnameOverride: ""
 namespaceOverride: ""

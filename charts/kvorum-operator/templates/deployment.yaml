@@ -14,6 +14,8 @@ spec:
     metadata:
       labels:
         {{- include "kvorum.mergeLabels" (list . .Values.podLabels) | nindent 8 }}
+        # The NetworkPolicies of clusters admit this label.
+        kvorum.dev/operator: "true"
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -30,11 +32,12 @@ spec:
       # Allows time to finish the current reconcile and release the Lease.
       terminationGracePeriodSeconds: 30
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
+        {{- $context := .Values.podSecurityContext }}
+        {{- if kindIs "invalid" $context }}
+        {{- $context = dict "runAsUser" 65532 "runAsGroup" 65532 }}
+        {{- end }}
+        {{- $defaults := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+        {{- mergeOverwrite $defaults $context | toYaml | nindent 8 }}
       containers:
         - name: operator
           image: {{ include "kvorum.image" (list .Values.image .Chart.AppVersion) }}
@@ -87,10 +90,8 @@ spec:
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+            {{- $defaults = dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+            {{- mergeOverwrite $defaults (default dict .Values.securityContext) | toYaml | nindent 12 }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}

@@ -130,7 +130,14 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [kvorum.dev]
-    resources: [kvorumclusters, kvorumclusters/status, kvorumclusters/scale]
+    resources:
+      - kvorumclusters
+      - kvorumclusters/status
+      - kvorumclusters/scale
+      - kvorumbackups
+      - kvorumbackups/status
+      - kvorumbackupschedules
+      - kvorumbackupschedules/status
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -143,7 +150,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [kvorum.dev]
-    resources: [kvorumclusters, kvorumclusters/scale]
+    resources: [kvorumclusters, kvorumclusters/scale, kvorumbackups, kvorumbackupschedules]
     verbs: [create, update, patch, delete, deletecollection]
 {{- end }}
 {{- end }}

@@ -3,6 +3,7 @@
 //! Each change of a cluster or of an object of its own calls for a pass; so does the time that the
 //! last one asked for. What a pass does is decided in [`super::reconcile`].
 
+mod backups;
 mod changes;
 mod election;
 mod health;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt, TryStreamExt};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Service};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Recorder, Reporter};
@@ -34,6 +35,7 @@ use self::election::Election;
 use self::health::Readiness;
 use self::metrics::Metrics;
 pub use self::options::Options;
+use super::build::helper::HELPER_LABEL;
 use super::build::{CLUSTER_LABEL, FIELD_MANAGER, Image};
 use super::platform::PlatformError;
 use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, news};
@@ -89,6 +91,7 @@ struct Context {
     /// For each pass that may be under way at the same time. The controller's own limit would take those first that
     /// came last, and whoever came first would wait for as long as others have something to do.
     turns: Semaphore,
+    operator_namespace: String,
 }
 
 /// Runs until `stop`; the passes under way are finished, and the Lease is given back.
@@ -174,12 +177,17 @@ async fn control(
         tenure,
         reconcilers: Mutex::default(),
         failures: Mutex::default(),
+        operator_namespace: options.lease_namespace.clone(),
         turns: Semaphore::new(options.concurrency.into()),
     });
     let namespaces = options.namespaces();
-    let places = if namespaces.is_empty() { vec![None] } else { namespaces.into_iter().map(Some).collect() };
+    let places: Vec<_> =
+        if namespaces.is_empty() { vec![None] } else { namespaces.into_iter().map(Some).collect() };
     let (stores, passes): (Vec<_>, Vec<_>) =
-        places.into_iter().map(|place| passes(context.clone(), place, stop.clone())).unzip();
+        places.iter().map(|place| passes(context.clone(), *place, stop.clone())).unzip();
+    let backups = futures::future::join_all(places.iter().zip(&stores).map(|(namespace, clusters)| {
+        backups::run(context.clone(), clusters.clone(), *namespace, stop.clone())
+    }));
     let in_view = async {
         for store in &stores {
             // The only failure is the end of the watch, which ends the passes too.
@@ -190,7 +198,7 @@ async fn control(
     };
     let all = futures::stream::select_all(passes.into_iter().map(StreamExt::boxed));
     tokio::select! {
-        () = all.for_each(|()| async {}) => {}
+        _ = futures::future::join(all.for_each(|()| async {}), backups) => {}
         () = in_view => {}
     }
 }
@@ -220,6 +228,12 @@ fn passes(
             .owns_stream(changes(server, namespace, Service::resource_version))
             .owns_stream(changes(server, namespace, news::of_budget))
             .watches_stream(changes(server, namespace, news::of_claim), cluster_of)
+            .owns(server.api::<Pod>(namespace), watcher::Config::default().labels(HELPER_LABEL))
+            .reconcile_on(
+                server
+                    .secret_changes(namespace)
+                    .map(|(namespace, name)| ObjectRef::new(&name).within(&namespace)),
+            )
             .trigger_backoff(WatchAgain)
             .graceful_shutdown_on(async move {
                 stop.cancelled().await;
@@ -258,7 +272,8 @@ async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Act
     let began = Instant::now();
     context.metrics.pass_began();
     let reconciler = context.reconciler(&cluster);
-    let outcome = reconciler.pass().await;
+    // The future is large, and the controller moves it through several stack frames.
+    let outcome = Box::pin(reconciler.pass()).await;
     let failed = outcome.as_ref().map_or(true, |pass| pass.failure.is_some());
     let waits = |pass: &Pass| pass.plan.as_ref().is_some_and(|plan| plan.operation.is_some());
     let result = match &outcome {
@@ -300,6 +315,7 @@ impl Context {
             let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
             let recorder = self.recorder.clone();
             let place = Kubernetes::new(self.server.clone(), &namespace, &name, self.image.clone(), recorder);
+            let place = place.with_operator_namespace(&self.operator_namespace);
             Arc::new(Reconciler::new(place, self.tenure.clone()))
         });
         kept.clone()

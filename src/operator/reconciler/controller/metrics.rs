@@ -4,17 +4,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_api::{ConditionStatus, ConditionType, MemberHealth, MemberRole};
+use kvorum_api::{CertificateStatus, ConditionStatus, ConditionType, MemberHealth, MemberRole};
 use parking_lot::Mutex;
 use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
 };
 use tokio::time::Instant;
 
+use super::backups::BackupMetrics;
 use crate::reconcile::Pass;
 use crate::step::Step;
 
-/// The name of the one controller there is, as a label.
+/// The `controller` label of the cluster controller.
 const CONTROLLER: &str = "kvorumcluster";
 
 /// As client-go has them, so that dashboards and alerts fit.
@@ -50,6 +51,8 @@ pub(super) struct Metrics {
     members: IntGaugeVec,
     applied: IntGaugeVec,
     lag: IntGaugeVec,
+    certificate_expiry: IntGaugeVec,
+    pub(super) backups: BackupMetrics,
 }
 
 /// What the last pass over a cluster saw, as far as it is told in numbers. Nothing, where nobody knows how it is.
@@ -59,6 +62,7 @@ struct Seen {
     members: Vec<(MemberRole, MemberHealth)>,
     /// The last entry of the log that each member has applied, and the last that it has.
     logs: Vec<(String, u64, u64)>,
+    certificates: Vec<CertificateStatus>,
 }
 
 impl Metrics {
@@ -138,6 +142,12 @@ impl Metrics {
                 "Log entries by which the member lags behind the most advanced member",
                 &["namespace", "name", "member"],
             )?,
+            certificate_expiry: gauges(
+                "kvorum_cluster_certificate_expiration_timestamp_seconds",
+                "When a certificate or its CA expires",
+                &["namespace", "name", "certificate", "type"],
+            )?,
+            backups: BackupMetrics::new(&registry)?,
             registry,
         };
         metrics.register()?;
@@ -163,6 +173,7 @@ impl Metrics {
         self.registry.register(Box::new(self.members.clone()))?;
         self.registry.register(Box::new(self.applied.clone()))?;
         self.registry.register(Box::new(self.lag.clone()))?;
+        self.registry.register(Box::new(self.certificate_expiry.clone()))?;
         let process = prometheus::process_collector::ProcessCollector::for_self();
         self.registry.register(Box::new(process))
     }
@@ -184,10 +195,14 @@ impl Metrics {
     /// `result` is `success`, `requeue_after` when more is to be done, or `error`.
     pub(super) fn pass_ended(&self, result: &str, took: Duration) {
         self.active.with_label_values(&[CONTROLLER]).dec();
-        self.passes.with_label_values(&[CONTROLLER, result]).inc();
-        self.seconds.with_label_values(&[CONTROLLER]).observe(took.as_secs_f64());
+        self.reconciled(CONTROLLER, result, took);
+    }
+
+    pub(super) fn reconciled(&self, controller: &str, result: &str, took: Duration) {
+        self.passes.with_label_values(&[controller, result]).inc();
+        self.seconds.with_label_values(&[controller]).observe(took.as_secs_f64());
         if result == "error" {
-            self.errors.with_label_values(&[CONTROLLER]).inc();
+            self.errors.with_label_values(&[controller]).inc();
         }
     }
 
@@ -209,6 +224,7 @@ impl Metrics {
             conditions: status.conditions.iter().map(|held| (held.kind, held.status)).collect(),
             members: status.members.iter().map(|member| (member.role, member.health)).collect(),
             logs: logs.collect(),
+            certificates: status.tls.as_ref().map(|tls| tls.certificates.clone()).unwrap_or_default(),
         };
         self.clusters.lock().insert((cluster.namespace.clone(), cluster.name.clone()), seen);
     }
@@ -244,10 +260,13 @@ impl Metrics {
         }
         // Held until all is gathered: whoever asks meanwhile would make the series anew.
         let clusters = self.clusters.lock();
-        for vector in [&self.ready, &self.conditions, &self.members, &self.applied, &self.lag] {
+        for vector in
+            [&self.ready, &self.conditions, &self.members, &self.applied, &self.lag, &self.certificate_expiry]
+        {
             vector.reset();
         }
         clusters.iter().for_each(|((namespace, name), seen)| self.tell(namespace, name, seen));
+        self.backups.refresh();
         let gathered = self.registry.gather();
         drop(clusters);
         let mut text = Vec::new();
@@ -265,6 +284,12 @@ impl Metrics {
         for (role, health) in &seen.members {
             let (role, health) = (format!("{role:?}"), format!("{health:?}"));
             self.members.with_label_values(&[namespace, name, &role, &health]).inc();
+        }
+        for certificate in &seen.certificates {
+            for (kind, time) in [("leaf", &certificate.not_after), ("ca", &certificate.ca_not_after)] {
+                let labels = [namespace, name, &certificate.name, kind];
+                self.certificate_expiry.with_label_values(&labels).set(time.0.as_second());
+            }
         }
         let newest = seen.logs.iter().map(|(_, _, last)| *last).max().unwrap_or_default();
         let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -286,11 +311,11 @@ fn histograms(
     HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets.to_vec()), labels)
 }
 
-fn counters(name: &str, help: &str, labels: &[&str]) -> Result<IntCounterVec, prometheus::Error> {
+pub(super) fn counters(name: &str, help: &str, labels: &[&str]) -> Result<IntCounterVec, prometheus::Error> {
     IntCounterVec::new(Opts::new(name, help), labels)
 }
 
-fn gauges(name: &str, help: &str, labels: &[&str]) -> Result<IntGaugeVec, prometheus::Error> {
+pub(super) fn gauges(name: &str, help: &str, labels: &[&str]) -> Result<IntGaugeVec, prometheus::Error> {
     IntGaugeVec::new(Opts::new(name, help), labels)
 }
 
@@ -313,6 +338,7 @@ mod tests {
                 conditions: vec![(ConditionType::Ready, ConditionStatus::True)],
                 members: vec![(MemberRole::Voter, MemberHealth::Healthy); 2],
                 logs: vec![("db-0".to_owned(), 7, 9), ("db-1".to_owned(), 8, 8)],
+                ..Seen::default()
             };
             metrics.clusters.lock().insert(("prod".to_owned(), name.to_owned()), seen);
         }

@@ -34,7 +34,7 @@ pub struct Options {
     #[arg(long, env = "KVORUM_LEASE_NAME", default_value = "kvorum-operator")]
     pub lease_name: String,
 
-    /// Namespace of the Lease, normally the operator's own
+    /// The operator's own namespace: it holds the Lease, and NetworkPolicies admit the operator from it
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     pub lease_namespace: String,
 

@@ -82,6 +82,7 @@ mod tests {
             tenure: Tenure::Unbounded,
             reconcilers: Mutex::default(),
             failures: Mutex::default(),
+            operator_namespace: "kvorum-system".into(),
             turns: Semaphore::new(1),
         });
         let mut reconciles = passes(context, None, CancellationToken::new()).1.boxed();

@@ -1,0 +1,91 @@
+//! Observes one `KvorumBackup` and carries out its plan.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Resource, ResourceExt};
+use kvorum_api::{KvorumBackup, KvorumCluster};
+use kvorum_planner::backup::attempt::{self, BackupPlan, ObservedBackup};
+use kvorum_planner::backup::{Cause, ClusterState};
+
+use super::objects::{cached_children, spec_hash};
+use super::{BackupContext, RETRY_INTERVAL, Reconcile};
+use crate::build::backup::backup_pod;
+use crate::platform::PlatformError;
+
+impl Reconcile for KvorumBackup {
+    async fn reconcile(&self, context: &BackupContext) -> Result<Duration, PlatformError> {
+        context.metrics().observe_backup(self);
+        let namespace = self.namespace().unwrap_or_default();
+        let cluster = context.cached_cluster(&namespace, &self.spec.cluster_name);
+        let inputs = Inputs::new(context, self, cluster, cached_children(&context.pods, self));
+        let plan = inputs.plan(context, self);
+        if self.status.as_ref() == Some(&plan.status) && !plan.create_pod && plan.delete_pods.is_empty() {
+            return Ok(plan.requeue_after);
+        }
+        match context.get(&namespace, &self.name_any()).await? {
+            Some(current) => apply(context, &namespace, current).await,
+            None => Ok(RETRY_INTERVAL),
+        }
+    }
+}
+
+/// Plans from the API server's current state, and performs the writes.
+async fn apply(
+    context: &BackupContext,
+    namespace: &str,
+    mut backup: KvorumBackup,
+) -> Result<Duration, PlatformError> {
+    let cluster = context.get(namespace, &backup.spec.cluster_name).await?;
+    let pods = context.owned_pods(&backup, &backup.spec.cluster_name).await?;
+    let mut inputs = Inputs::new(context, &backup, cluster, pods);
+    let mut plan = inputs.plan(context, &backup);
+    if plan.create_pod
+        && let Some(pod) = &inputs.desired_pod
+        && let Some(rejection) = context.create_pod(pod).await?
+    {
+        inputs.blocker = Some(rejection);
+        plan = inputs.plan(context, &backup);
+    }
+    let previous = backup.status.replace(plan.status.clone()).unwrap_or_default();
+    if previous != plan.status {
+        context.write_status(&backup).await?;
+        if previous.last_failure != plan.status.last_failure {
+            context.metrics().count_failure(namespace, &backup.spec.cluster_name);
+        }
+        context.record(backup.object_ref(&()), &plan.events).await;
+    }
+    context.delete::<Pod>(namespace, &plan.delete_pods).await?;
+    Ok(plan.requeue_after)
+}
+
+struct Inputs {
+    pods: Vec<Pod>,
+    desired_pod: Option<Pod>,
+    blocker: Option<Cause>,
+}
+
+impl Inputs {
+    fn new(
+        context: &BackupContext,
+        backup: &KvorumBackup,
+        cluster: Option<KvorumCluster>,
+        pods: Vec<Pod>,
+    ) -> Self {
+        Self {
+            pods,
+            blocker: ClusterState::of(&backup.spec.cluster_name, cluster.as_ref()).blocker().cloned(),
+            desired_pod: cluster.and_then(|cluster| backup_pod(backup, &cluster, &context.operator.image)),
+        }
+    }
+
+    fn plan(&self, context: &BackupContext, backup: &KvorumBackup) -> BackupPlan {
+        attempt::plan(&ObservedBackup {
+            backup,
+            pods: &self.pods,
+            desired_hash: self.desired_pod.as_ref().and_then(spec_hash),
+            blocker: self.blocker.as_ref(),
+            now: context.operator.server.clock.now(),
+        })
+    }
+}

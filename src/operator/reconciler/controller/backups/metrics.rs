@@ -1,0 +1,154 @@
+//! Backup metrics. The gauges derive from the resources' status, so they survive an operator restart.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::{Resource, ResourceExt};
+use kvorum_api::{BackupPhase, KvorumBackup, KvorumBackupSchedule};
+use kvorum_core::transfer::ArchiveStatus;
+use kvorum_planner::backup::archive::ARCHIVING;
+use parking_lot::Mutex;
+use prometheus::{IntCounterVec, IntGaugeVec, Registry};
+
+use crate::controller::metrics::{counters, gauges};
+
+/// Kind, namespace and name.
+type ResourceKey = (String, String, String);
+
+#[derive(Clone)]
+pub(in crate::controller) struct BackupMetrics {
+    samples: Arc<Mutex<HashMap<ResourceKey, Sample>>>,
+    failures: IntCounterVec,
+    last_success: IntGaugeVec,
+    conditions: IntGaugeVec,
+    archive_lag: IntGaugeVec,
+    window_start: IntGaugeVec,
+}
+
+/// What one resource contributes.
+#[derive(Default)]
+struct Sample {
+    cluster: String,
+    /// Empty for a manual backup.
+    schedule: String,
+    last_success: Option<Time>,
+    conditions: Vec<Condition>,
+    lag_seconds: Option<i64>,
+    window_start: Option<Time>,
+}
+
+impl BackupMetrics {
+    pub(in crate::controller) fn new(registry: &Registry) -> prometheus::Result<Self> {
+        let labels = &["namespace", "name", "schedule"];
+        let metrics = Self {
+            samples: Arc::default(),
+            failures: counters(
+                "kvorum_backup_failures_total",
+                "Failed backup attempts",
+                &["namespace", "name"],
+            )?,
+            last_success: gauges(
+                "kvorum_backup_last_success_timestamp_seconds",
+                "When a backup last succeeded; 0 if none has",
+                labels,
+            )?,
+            conditions: gauges(
+                "kvorum_backup_schedule_condition",
+                "Schedule conditions; 1 for the current status of each",
+                &["namespace", "name", "schedule", "condition", "status", "reason"],
+            )?,
+            archive_lag: gauges("kvorum_archive_lag_seconds", "Age of the newest recoverable point", labels)?,
+            window_start: gauges(
+                "kvorum_archive_window_start_timestamp_seconds",
+                "Start of the recoverable window",
+                labels,
+            )?,
+        };
+        registry.register(Box::new(metrics.failures.clone()))?;
+        for gauge in metrics.gauges() {
+            registry.register(Box::new(gauge.clone()))?;
+        }
+        Ok(metrics)
+    }
+
+    fn gauges(&self) -> [&IntGaugeVec; 4] {
+        [&self.last_success, &self.conditions, &self.archive_lag, &self.window_start]
+    }
+
+    pub(super) fn observe_backup(&self, backup: &KvorumBackup) {
+        let succeeded = backup.status.as_ref().filter(|status| status.phase == Some(BackupPhase::Succeeded));
+        let sample = Sample {
+            cluster: backup.spec.cluster_name.clone(),
+            schedule: backup.spec.schedule_name.clone().unwrap_or_default(),
+            last_success: succeeded.and_then(|status| status.completion_time.clone()),
+            ..Sample::default()
+        };
+        self.insert(backup, sample);
+    }
+
+    pub(super) fn observe_schedule(
+        &self,
+        schedule: &KvorumBackupSchedule,
+        archive: Option<&ArchiveStatus>,
+        now: Timestamp,
+    ) {
+        let status = schedule.status.clone().unwrap_or_default();
+        // Without a report from the archiver, the lag counts from when archiving stopped.
+        let archiving = status.conditions.iter().find(|condition| condition.type_ == ARCHIVING);
+        let stopped = archiving.filter(|condition| condition.status != "True");
+        let reported = archive.and_then(|archive| Some(archive.window?.end_time));
+        let end = reported.or(stopped.map(|condition| condition.last_transition_time.0));
+        let sample = Sample {
+            cluster: schedule.spec.cluster_name.clone(),
+            schedule: schedule.name_any(),
+            last_success: status.last_successful_time,
+            conditions: status.conditions,
+            lag_seconds: end.map(|end| now.duration_since(end).as_secs().max(0)),
+            window_start: status.recoverable_window.map(|window| window.first_time),
+        };
+        self.insert(schedule, sample);
+    }
+
+    fn insert<K: Resource<DynamicType = ()>>(&self, resource: &K, sample: Sample) {
+        let namespace = resource.namespace().unwrap_or_default();
+        // The series must exist before the first failure, or `increase()` misses it.
+        self.failures.with_label_values(&[&namespace, &sample.cluster]).inc_by(0);
+        self.samples.lock().insert((K::kind(&()).into_owned(), namespace, resource.name_any()), sample);
+    }
+
+    pub(super) fn count_failure(&self, namespace: &str, cluster: &str) {
+        self.failures.with_label_values(&[namespace, cluster]).inc();
+    }
+
+    pub(super) fn forget(&self, kind: &str, namespace: &str, name: &str) {
+        let mut samples = self.samples.lock();
+        let Some(removed) = samples.remove(&(kind.to_owned(), namespace.to_owned(), name.to_owned())) else {
+            return;
+        };
+        if !samples.iter().any(|(key, sample)| key.1 == namespace && sample.cluster == removed.cluster) {
+            // The only error is that the series does not exist.
+            let _ = self.failures.remove_label_values(&[namespace, &removed.cluster]);
+        }
+    }
+
+    /// Rebuilds the gauges for a scrape.
+    pub(in crate::controller) fn refresh(&self) {
+        self.gauges().into_iter().for_each(IntGaugeVec::reset);
+        for ((_, namespace, _), sample) in &*self.samples.lock() {
+            let labels = [namespace, &sample.cluster, &sample.schedule];
+            let newest = self.last_success.with_label_values(&labels);
+            newest.set(newest.get().max(sample.last_success.as_ref().map_or(0, |time| time.0.as_second())));
+            for Condition { type_, status, reason, .. } in &sample.conditions {
+                self.conditions.with_label_values(&[labels, [type_, status, reason]].concat()).set(1);
+            }
+            if let Some(lag) = sample.lag_seconds {
+                self.archive_lag.with_label_values(&labels).set(lag);
+            }
+            if let Some(start) = &sample.window_start {
+                self.window_start.with_label_values(&labels).set(start.0.as_second());
+            }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The controllers of `KvorumBackup` and `KvorumBackupSchedule`.
+//!
+//! A reconcile first plans from the watch caches, which needs no request to the API server. If that plan would
+//! write anything, it reads the objects from the API server and plans again. A lagging cache therefore cannot
+//! start a second Pod or an overlapping backup.
+
+mod backup;
+mod metrics;
+mod objects;
+mod schedule;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::channel::mpsc::{self, UnboundedSender};
+use futures::{Stream, StreamExt, TryStreamExt};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::core::DeserializeGuard;
+use kube::runtime::controller::{Action, Config, Error};
+use kube::runtime::reflector::{self, ObjectRef, Store};
+use kube::runtime::{Controller, WatchStreamExt, watcher};
+use kube::{Resource, ResourceExt};
+use kvorum_api::{KvorumBackup, KvorumBackupSchedule};
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::metrics::BackupMetrics;
+use self::objects::Namespaced;
+use super::{Context, GuardedCluster};
+use crate::build::helper::HELPER_LABEL;
+use crate::platform::{Event, PlatformError};
+use crate::reconcile::chain;
+
+const CRD_POLL_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const UNREADABLE_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Concurrent reconciles per controller. They are separate from the cluster controller's.
+const CONCURRENCY: u16 = 4;
+
+type Cache<K> = Store<DeserializeGuard<K>>;
+type ScheduleRef = ObjectRef<DeserializeGuard<KvorumBackupSchedule>>;
+
+struct BackupContext {
+    operator: Arc<Context>,
+    clusters: Store<GuardedCluster>,
+    backups: Cache<KvorumBackup>,
+    pods: Cache<Pod>,
+}
+
+/// Runs both controllers for one namespace, or for all, until `stop`.
+pub(super) async fn run(
+    operator: Arc<Context>,
+    clusters: Store<GuardedCluster>,
+    namespace: Option<&str>,
+    stop: CancellationToken,
+) {
+    if stop.run_until_cancelled(wait_for_crds(&operator, namespace)).await.is_none() {
+        return;
+    }
+    let (wake, woken) = mpsc::unbounded();
+    let all = watcher::Config::default;
+    let (schedules, schedule_events) =
+        watch::<KvorumBackupSchedule>(&operator, namespace, all(), wake.clone());
+    let (backups, backup_events) = watch::<KvorumBackup>(&operator, namespace, all(), wake.clone());
+    let (pods, pod_events) = watch::<Pod>(&operator, namespace, all().labels(HELPER_LABEL), wake);
+    let context = Arc::new(BackupContext { operator, clusters, backups: backups.clone(), pods });
+    let backups = Controller::for_stream(backup_events, backups).owns_stream(pod_events);
+    let schedules = Controller::for_stream(schedule_events, schedules).reconcile_on(woken);
+    tokio::join!(drive(backups, &context, &stop), drive(schedules, &context, &stop));
+}
+
+/// An installation that was upgraded without the new CRDs or RBAC rules must keep managing its clusters.
+async fn wait_for_crds(operator: &Context, namespace: Option<&str>) {
+    let backups = operator.server.api::<DeserializeGuard<KvorumBackup>>(namespace);
+    let schedules = operator.server.api::<DeserializeGuard<KvorumBackupSchedule>>(namespace);
+    let one = ListParams::default().limit(1);
+    let mut is_logged = false;
+    while let Err(error) = tokio::try_join!(backups.list(&one), schedules.list(&one)) {
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::warn!(namespace, %error, "backups are disabled until their CRDs and RBAC rules are installed");
+        }
+        tokio::time::sleep(CRD_POLL_INTERVAL).await;
+    }
+}
+
+/// Returns a cache and the stream that fills it. A change also wakes the schedule that owns the object.
+fn watch<K: Namespaced>(
+    operator: &Context,
+    namespace: Option<&str>,
+    config: watcher::Config,
+    wake: UnboundedSender<ScheduleRef>,
+) -> (Cache<K>, impl Stream<Item = watcher::Result<DeserializeGuard<K>>> + Send + use<K>) {
+    let (cache, writer) = reflector::store();
+    let events = watcher(operator.server.api::<DeserializeGuard<K>>(namespace), config)
+        .modify(|object| object.meta_mut().managed_fields = None)
+        .reflect(writer)
+        .touched_objects()
+        .inspect_ok(move |object| {
+            for owner in object.owner_references() {
+                if let Some(schedule) = ScheduleRef::from_owner_ref(object.namespace().as_deref(), owner, ())
+                {
+                    // The receiver is gone only during shutdown.
+                    let _ = wake.unbounded_send(schedule);
+                }
+            }
+        });
+    (cache, events)
+}
+
+trait Reconcile: Namespaced {
+    /// Returns the delay until the next reconcile.
+    fn reconcile(
+        &self,
+        context: &BackupContext,
+    ) -> impl Future<Output = Result<Duration, PlatformError>> + Send;
+}
+
+async fn drive<K: Reconcile>(
+    controller: Controller<DeserializeGuard<K>>,
+    context: &Arc<BackupContext>,
+    stop: &CancellationToken,
+) {
+    let mut results = controller
+        .with_config(Config::default().concurrency(CONCURRENCY))
+        .graceful_shutdown_on(stop.clone().cancelled_owned())
+        .run(reconcile, |_, _, _| Action::requeue(RETRY_INTERVAL), context.clone())
+        .boxed();
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(_) => {}
+            Err(Error::ObjectNotFound(gone)) => {
+                context.metrics().forget(
+                    &K::kind(&()),
+                    gone.namespace.as_deref().unwrap_or_default(),
+                    &gone.name,
+                );
+            }
+            Err(Error::ReconcilerFailed(error, object)) => {
+                tracing::warn!(%object, error = chain(&error), "reconcile failed")
+            }
+            Err(error) => tracing::warn!(kind = %K::kind(&()), error = chain(&error), "watch failed"),
+        }
+    }
+}
+
+async fn reconcile<K: Reconcile>(
+    object: Arc<DeserializeGuard<K>>,
+    context: Arc<BackupContext>,
+) -> Result<Action, PlatformError> {
+    let start = Instant::now();
+    let result = match &object.0 {
+        Ok(object) => Box::pin(object.reconcile(&context)).await,
+        Err(invalid) => {
+            let note = format!(
+                "Cannot parse this resource: {}. Fix the value or upgrade the operator.",
+                invalid.error
+            );
+            context
+                .record(
+                    object.object_ref(&()),
+                    &[Event { warning: true, reason: "Unreadable".to_owned(), note }],
+                )
+                .await;
+            Ok(UNREADABLE_INTERVAL)
+        }
+    };
+    let label = if result.is_ok() { "success" } else { "error" };
+    context.operator.metrics.reconciled(&K::kind(&()).to_lowercase(), label, start.elapsed());
+    result.map(Action::requeue)
+}
+
+impl BackupContext {
+    fn metrics(&self) -> &BackupMetrics {
+        &self.operator.metrics.backups
+    }
+}

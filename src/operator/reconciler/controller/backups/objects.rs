@@ -1,0 +1,194 @@
+//! Reads and writes of the backup controllers. Every write first checks the leader election Lease.
+
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolumeClaim, Pod, Secret};
+use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::core::DeserializeGuard;
+use kube::runtime::reflector::ObjectRef;
+use kube::{Api, Resource, ResourceExt};
+use kvorum_api::KvorumCluster;
+use kvorum_planner::backup::Cause;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{BackupContext, Cache};
+use crate::build::FIELD_MANAGER;
+use crate::build::helper::{HELPER_LABEL, SPEC_HASH};
+use crate::platform::kubernetes::kube_event;
+use crate::platform::{Event, PlatformError};
+
+type Result<T> = std::result::Result<T, PlatformError>;
+
+pub(super) trait Namespaced:
+    Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+    + Clone
+    + Debug
+    + Serialize
+    + DeserializeOwned
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<K> Namespaced for K where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + Serialize
+        + DeserializeOwned
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+pub(super) fn spec_hash(pod: &Pod) -> Option<&str> {
+    pod.annotations().get(SPEC_HASH).map(String::as_str)
+}
+
+pub(super) fn cached_children<K: Namespaced>(cache: &Cache<K>, owner: &impl Namespaced) -> Vec<K> {
+    let owned = cache.state_filter(|child| is_owned_by(child, owner));
+    owned.iter().filter_map(|child| child.0.clone().ok()).collect()
+}
+
+fn is_owned_by(child: &impl Resource, owner: &impl Resource) -> bool {
+    child.meta().namespace == owner.meta().namespace
+        && child.owner_references().iter().any(|reference| Some(&reference.uid) == owner.meta().uid.as_ref())
+}
+
+fn failed<K: Namespaced>(verb: &str, name: &str, error: kube::Error) -> PlatformError {
+    PlatformError::new(format!("{verb} {} {name}", K::kind(&())), error)
+}
+
+fn post_params() -> PostParams {
+    PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() }
+}
+
+impl BackupContext {
+    fn api<K: Namespaced>(&self, namespace: &str) -> Api<K> {
+        self.operator.server.api(Some(namespace))
+    }
+
+    pub(super) fn cached_cluster(&self, namespace: &str, name: &str) -> Option<KvorumCluster> {
+        self.clusters.get(&ObjectRef::new(name).within(namespace))?.0.clone().ok()
+    }
+
+    /// Treats an object that is being deleted as absent.
+    pub(super) async fn get<K: Namespaced>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
+        let object =
+            self.api::<K>(namespace).get_opt(name).await.map_err(|error| failed::<K>("get", name, error))?;
+        Ok(object.filter(|object| object.meta().deletion_timestamp.is_none()))
+    }
+
+    pub(super) async fn children<K: Namespaced>(
+        &self,
+        owner: &impl Namespaced,
+        selector: &str,
+    ) -> Result<Vec<K>> {
+        let api = self.operator.server.api::<DeserializeGuard<K>>(owner.namespace().as_deref());
+        let list = api.list(&ListParams::default().labels(selector)).await;
+        let list = list.map_err(|error| failed::<K>("list", selector, error))?;
+        Ok(list
+            .items
+            .into_iter()
+            .filter_map(|child| child.0.ok())
+            .filter(|child| is_owned_by(child, owner))
+            .collect())
+    }
+
+    pub(super) async fn owned_pods(&self, owner: &impl Namespaced, cluster: &str) -> Result<Vec<Pod>> {
+        self.children(owner, &format!("{HELPER_LABEL}={cluster}")).await
+    }
+
+    /// Creates the Pod, or returns what the user must fix first.
+    pub(super) async fn create_pod(&self, pod: &Pod) -> Result<Option<Cause>> {
+        match self.missing_dependency(pod).await? {
+            Some(cause) => Ok(Some(cause)),
+            None => self.create(pod, "PodRejected").await,
+        }
+    }
+
+    /// A Pod with a missing Secret volume would stay in ContainerCreating, with no explanation in its status.
+    async fn missing_dependency(&self, pod: &Pod) -> Result<Option<Cause>> {
+        let (Some(spec), Some(namespace)) = (&pod.spec, &pod.metadata.namespace) else { return Ok(None) };
+        let missing = |reason: &str, what: String| {
+            Ok(Some(Cause::new(
+                reason,
+                format!("{what} does not exist in namespace {namespace}; create it or fix spec.store"),
+            )))
+        };
+        for source in spec.containers[0].env_from.iter().flatten() {
+            if let Some(secret) = &source.secret_ref
+                && self.get::<Secret>(namespace, &secret.name).await?.is_none()
+            {
+                return missing("SecretNotFound", format!("Secret {}", secret.name));
+            }
+        }
+        for volume in spec.volumes.iter().flatten() {
+            if let Some(claim) = &volume.persistent_volume_claim
+                && self.get::<PersistentVolumeClaim>(namespace, &claim.claim_name).await?.is_none()
+            {
+                return missing("VolumeNotFound", format!("PVC {}", claim.claim_name));
+            }
+            let Some(source) = &volume.secret else { continue };
+            let name = source.secret_name.as_deref().unwrap_or_default();
+            let Some(secret) = self.get::<Secret>(namespace, name).await? else {
+                return missing("SecretNotFound", format!("Secret {name}"));
+            };
+            let data = secret.data.unwrap_or_default();
+            if let Some(item) = source.items.iter().flatten().find(|item| !data.contains_key(&item.key)) {
+                return missing("SecretNotFound", format!("Key {} of Secret {name}", item.key));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Creates the object. If validation, admission or a quota rejects it, returns a cause with `reason`.
+    pub(super) async fn create<K: Namespaced>(&self, object: &K, reason: &str) -> Result<Option<Cause>> {
+        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        self.operator.tenure.require(format!("create {name}"))?;
+        match self.api::<K>(&namespace).create(&post_params(), object).await {
+            Ok(_) => Ok(None),
+            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
+                // The name contains the time, so each retry would rewrite the status.
+                let message = status.message.replace(&name, "...");
+                Ok(Some(Cause::new(reason, format!("Cannot create the {}: {message:.1000}", K::kind(&())))))
+            }
+            Err(error) => Err(failed::<K>("create", &name, error)),
+        }
+    }
+
+    pub(super) async fn delete<K: Namespaced>(&self, namespace: &str, names: &[String]) -> Result<()> {
+        for name in names {
+            self.operator.tenure.require(format!("delete {name}"))?;
+            match self.api::<K>(namespace).delete(name, &DeleteParams::background()).await {
+                Ok(_) => {}
+                Err(kube::Error::Api(status)) if status.is_not_found() => {}
+                Err(error) => return Err(failed::<K>("delete", name, error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the object has changed since it was read.
+    pub(super) async fn write_status<K: Namespaced>(&self, object: &K) -> Result<()> {
+        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        self.operator.tenure.require(format!("update the status of {name}"))?;
+        let written = self.api::<K>(&namespace).replace_status(&name, &post_params(), object).await;
+        written.map(drop).map_err(|error| failed::<K>("update the status of", &name, error))
+    }
+
+    /// Logs and records events. A failure to record one does not fail the reconcile.
+    pub(super) async fn record(&self, object: ObjectReference, events: &[Event]) {
+        let ObjectReference { kind, namespace, name, .. } = &object;
+        for event in events {
+            tracing::info!(kind, namespace, name, reason = event.reason, note = event.note, "backup event");
+            if let Err(error) = self.operator.recorder.publish(&kube_event(event), &object).await {
+                tracing::warn!(kind, namespace, name, %error, "failed to record event");
+            }
+        }
+    }
+}
