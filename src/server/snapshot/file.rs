@@ -8,9 +8,9 @@ use kvorum_storage::segments::Segments;
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use crate::bbolt::Database;
-use crate::import::load_into;
+use crate::import::{load_into, read_compacted, scan_records};
 use crate::source::FileSource;
-use crate::{Error, FileError, HashKv, Progress, Snapshot, Source, Status};
+use crate::{Error, FileError, HashKv, Progress, Snapshot, Source, Status, StoredRecord, Summary};
 
 /// The values of a larger file are hashed from a temporary file, if one can be created.
 const HASHED_IN_MEMORY_BYTES_MAX: u64 = 16 << 20;
@@ -55,6 +55,27 @@ pub fn load_file(
 ) -> Result<Snapshot, FileError> {
     read_file(path, checksum, progress, |source, progress| load_into(source, bump, segments, progress))
         .map_err(|error| error.in_file(path))
+}
+
+/// Returns [`Summary::compacted`] without decoding the records.
+pub fn compacted_revision(path: &Path, checksum: Checksum) -> Result<i64, FileError> {
+    read_file(path, checksum, &|_, _| {}, read_compacted).map_err(|error| error.in_file(path))
+}
+
+/// Visits the records in revision order. Only leases and auth are kept in memory.
+pub fn scan(
+    path: &Path,
+    checksum: Checksum,
+    visit: impl FnMut(StoredRecord<'_>) -> Result<(), Error>,
+    progress: Progress<'_>,
+) -> Result<Summary, FileError> {
+    read_file(path, checksum, progress, |source, progress| scan_records(source, visit, progress))
+        .map_err(|error| error.in_file(path))
+}
+
+/// Runs [`scan`] only to check the structure and to get the summary.
+pub fn summarize(path: &Path, checksum: Checksum, progress: Progress<'_>) -> Result<Summary, FileError> {
+    scan(path, checksum, |_| Ok(()), progress)
 }
 
 /// Verifies the checksum and then runs `read`. Each pass counts as half of the progress.

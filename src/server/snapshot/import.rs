@@ -7,6 +7,7 @@ use kvorum_core::membership::Member;
 use kvorum_core::types::{LeaseId, Revision};
 use kvorum_state::apply::{Image, ImageBuilder};
 use kvorum_state::auth::AuthImage;
+use kvorum_state::mvcc::StoredRecord;
 use kvorum_storage::segments::Segments;
 use prost::Message;
 use ring::digest::{Context, SHA256};
@@ -41,40 +42,79 @@ pub(crate) fn load_into(
     segments: Option<&Segments>,
     progress: Progress<'_>,
 ) -> Result<Snapshot, Error> {
-    let mut database = Database::open(source, progress)?;
-    let buckets = database.buckets()?;
-    if [bucket::KEY, bucket::META].iter().any(|name| !buckets.contains_key(name.as_bytes())) {
-        return Err(Error::NotASnapshot);
-    }
-    let mut reader = Reader { database, buckets, digest: Context::new(&SHA256) };
+    let mut reader = Reader::open(source, Some(Context::new(&SHA256)), progress)?;
     let (compacted, consistent_index) = reader.read_meta()?;
     let mut members = Vec::new();
     reader.decode(bucket::MEMBERS, |_, value| {
         serde_json::from_slice::<MemberRow>(value).ok().map(|row| members.push(row.into()))
     })?;
     let mut image = reader.read_keys(compacted, bump, segments)?;
-    reader.decode(bucket::LEASE, |key, value| {
-        let row = LeaseRow::decode(value).ok().filter(|row| row.id != 0 && key == row.id.to_be_bytes())?;
-        image.add_lease(LeaseId(row.id), row.ttl, row.remaining_ttl);
-        Some(())
-    })?;
+    reader.read_leases(|row| image.add_lease(LeaseId(row.id), row.ttl, row.remaining_ttl))?;
     let mut alarms = Vec::new();
     reader.decode(bucket::ALARM, |key, _| {
         Message::decode(key).ok().map(|row| alarms.extend(schema::decode_alarm(row)))
     })?;
     let image = image.finish(reader.read_auth()?, alarms);
-    reader.digest.update(&image.store().compacted_revision().0.to_be_bytes());
-    let fingerprint = reader.digest.finish().as_ref().get_u64();
+    let fingerprint = reader.digest.map_or(0, |mut digest| {
+        digest.update(&image.store().compacted_revision().0.to_be_bytes());
+        digest.finish().as_ref().get_u64()
+    });
     Ok(Snapshot { image, fingerprint, members, consistent_index })
+}
+
+/// What a snapshot holds besides its records.
+pub struct Summary {
+    /// The revision of the store. A compaction may have removed the records at that revision.
+    pub revision: i64,
+    /// -1 if the store was never compacted.
+    pub compacted: i64,
+    /// The granted TTL in seconds, by lease ID.
+    pub leases: BTreeMap<i64, i64>,
+    pub auth: AuthImage,
+}
+
+pub(crate) fn read_compacted(source: &dyn Source, progress: Progress<'_>) -> Result<i64, Error> {
+    let (Revision(compacted), _) = Reader::open(source, None, progress)?.read_meta()?;
+    Ok(compacted)
+}
+
+/// Visits the records of a database in revision order, without keeping them.
+pub(crate) fn scan_records(
+    source: &dyn Source,
+    mut visit: impl FnMut(StoredRecord<'_>) -> Result<(), Error>,
+    progress: Progress<'_>,
+) -> Result<Summary, Error> {
+    let mut reader = Reader::open(source, None, progress)?;
+    let (Revision(compacted), _) = reader.read_meta()?;
+    let mut leases = BTreeMap::new();
+    reader.read_leases(|row| leases.extend([(row.id, row.ttl)]))?;
+    let auth = reader.read_auth()?;
+    let mut revision = compacted.max(1);
+    reader.scan(bucket::KEY, |key, value| {
+        let record = schema::decode_record(key, value).ok_or_else(|| invalid_row(bucket::KEY, key))?;
+        revision = revision.max(record.main.0);
+        visit(record)
+    })?;
+    Ok(Summary { revision, compacted, leases, auth })
 }
 
 struct Reader<'a> {
     database: Database<'a>,
     buckets: BTreeMap<Vec<u8>, Bucket>,
-    digest: Context,
+    /// The fingerprint so far, if one is needed.
+    digest: Option<Context>,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn open(source: &'a dyn Source, digest: Option<Context>, progress: Progress<'a>) -> Result<Self, Error> {
+        let mut database = Database::open(source, progress)?;
+        let buckets = database.buckets()?;
+        if [bucket::KEY, bucket::META].iter().any(|name| !buckets.contains_key(name.as_bytes())) {
+            return Err(Error::NotASnapshot);
+        }
+        Ok(Reader { database, buckets, digest })
+    }
+
     /// Returns the compacted revision and the consistent index.
     fn read_meta(&mut self) -> Result<(Revision, u64), Error> {
         let (mut compacted, mut index, mut version) = (Revision(-1), 0, String::new());
@@ -118,6 +158,15 @@ impl Reader<'_> {
             hash_row(&mut self.digest, bucket::KEY, &schema::encode_revision(bumped, 0, false), &[]);
         }
         Ok(image)
+    }
+
+    fn read_leases(&mut self, mut add: impl FnMut(LeaseRow)) -> Result<(), Error> {
+        self.decode(bucket::LEASE, |key, value| {
+            LeaseRow::decode(value)
+                .ok()
+                .filter(|row| row.id != 0 && key == row.id.to_be_bytes())
+                .map(&mut add)
+        })
     }
 
     fn read_auth(&mut self) -> Result<AuthImage, Error> {
@@ -169,7 +218,8 @@ impl Reader<'_> {
     }
 }
 
-fn hash_row(digest: &mut Context, bucket: &str, key: &[u8], value: &[u8]) {
+fn hash_row(digest: &mut Option<Context>, bucket: &str, key: &[u8], value: &[u8]) {
+    let Some(digest) = digest else { return };
     for part in [bucket.as_bytes(), key, value] {
         digest.update(&(part.len() as u64).to_be_bytes());
         digest.update(part);

@@ -16,9 +16,10 @@ mod status;
 
 pub use error::{Error, FileError};
 pub use export::Export;
-pub use file::{Checksum, hash_kv, load_file, status, verify};
-pub use import::{Snapshot, load};
-pub use kvorum_state::mvcc::HashKv;
+pub use file::{Checksum, compacted_revision, hash_kv, load_file, scan, status, summarize, verify};
+pub use import::{Snapshot, Summary, load};
+pub use kvorum_state::auth::AuthImage;
+pub use kvorum_state::mvcc::{HashKv, StoredRecord};
 pub use schema::STORAGE_VERSION;
 pub use source::Source;
 pub use status::Status;
