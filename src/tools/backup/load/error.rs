@@ -1,0 +1,76 @@
+//! Classifies the failures of an import.
+
+use kvorum_client::{Code, Error};
+use kvorum_core::reason::ReasonCode;
+use kvorum_core::transfer::{FailureReason, TransferError};
+use kvorum_snapshot::FileError;
+
+use crate::feed::is_denied;
+
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error(transparent)]
+    Snapshot(#[from] FileError),
+    #[error("the target cluster is already promoted; import into a new cluster")]
+    Promoted,
+    #[error("another process restarted the import; run only one importer per cluster")]
+    Fenced,
+    #[error("the target cluster denied access: {0}; check --credential-file or --user")]
+    Denied(String),
+    #[error("the target cluster is unavailable: {0}")]
+    Unavailable(String),
+    /// An earlier request has not been applied.
+    #[error("the target cluster refused the import: {0}")]
+    OutOfOrder(String),
+    #[error("the target cluster refused the import: {0}")]
+    Refused(String),
+}
+
+impl From<Error> for LoadError {
+    fn from(error: Error) -> Self {
+        let text = error.to_string();
+        match (error.reason(), error.code()) {
+            (Some(ReasonCode::StandbyPromoted), _) => Self::Promoted,
+            (Some(ReasonCode::StandbyFenced), _) => Self::Fenced,
+            (Some(ReasonCode::StandbyOutOfOrder), _) => Self::OutOfOrder(text),
+            (_, Some(Code::Unimplemented)) => {
+                Self::Refused("it has no standby service; --endpoints must name Kvorum 0.2 or later".into())
+            }
+            (_, code) if is_denied(&error) || code == Some(Code::Unauthenticated) => Self::Denied(text),
+            _ if is_transient(&error) => Self::Unavailable(text),
+            _ => Self::Refused(text),
+        }
+    }
+}
+
+fn is_transient(error: &Error) -> bool {
+    // A new cluster raises its feature level shortly after its first election.
+    const TEXTS: [&str; 3] =
+        ["too many requests", "not supported for learner", "needs cluster feature level"];
+    match error {
+        Error::Unreachable { .. } | Error::Deadline { .. } => true,
+        Error::Answered { code, text, .. } => {
+            matches!(
+                code,
+                Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::Internal
+            ) || TEXTS.iter().any(|transient| text.contains(transient))
+        }
+        _ => false,
+    }
+}
+
+impl From<LoadError> for TransferError {
+    fn from(error: LoadError) -> Self {
+        let reason = match &error {
+            LoadError::Snapshot(FileError { error, .. }) => match error {
+                kvorum_snapshot::Error::Io(_) => FailureReason::LocalIoError,
+                kvorum_snapshot::Error::UnsupportedVersion(_) => FailureReason::UnsupportedVersion,
+                _ => FailureReason::BackupCorrupt,
+            },
+            LoadError::Denied(_) => FailureReason::ClusterAccessDenied,
+            LoadError::Unavailable(_) => FailureReason::ClusterUnavailable,
+            _ => FailureReason::ImportRefused,
+        };
+        reason.error(error)
+    }
+}

@@ -1,0 +1,253 @@
+//! Imports a snapshot and later revisions into a standby cluster, and promotes it.
+//!
+//! Every request states its position in the import, so it can be resent after a leader change. Memory use is a few
+//! requests, plus the leases and users of the snapshot.
+
+mod batch;
+mod error;
+mod target;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use bytes::{Buf, Bytes};
+use futures::{StreamExt, TryStreamExt, stream};
+use kvorum_client::{Client, UnaryRequest};
+use kvorum_proto::kvorumpb::step::Request;
+use kvorum_proto::kvorumpb::{self as pb, Phase, StandbyStatus};
+use kvorum_snapshot::{AuthImage, Checksum, FileError, Progress, StoredRecord, Summary};
+use prost::Message;
+use ring::digest::{SHA256, digest};
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::feed::Change;
+use batch::Batcher;
+pub use error::LoadError;
+use target::Target;
+
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Every member accepts a request of this size.
+const REQUEST_BYTES_MIN: usize = 256 << 10;
+/// Space in a request for the fields other than its payload.
+const ENVELOPE_BYTES: usize = 128;
+const LOADS_IN_FLIGHT: u32 = 4;
+const STAGE_ATTEMPTS: usize = 10;
+
+/// A snapshot file to import.
+pub struct Snapshot<'a> {
+    /// Identifies the data in the cluster's status, which needs no credentials.
+    pub source: &'a str,
+    pub path: &'a Path,
+    pub checksum: Checksum,
+    /// Lets clients read before the promotion, when the snapshot's users and roles do not apply yet.
+    pub allow_reads: bool,
+}
+
+#[derive(Debug, PartialEq)]
+pub struct Promotion {
+    /// The last revision that was loaded or replayed.
+    pub revision: i64,
+    /// The granted TTL in seconds, by lease ID.
+    pub leases: BTreeMap<i64, i64>,
+    pub auth: AuthImage,
+    /// Raises the revision to this one and compacts there.
+    pub bump_to: Option<i64>,
+}
+
+pub async fn status(client: &Client) -> Result<StandbyStatus, LoadError> {
+    Target::new(client).status().await
+}
+
+/// Returns the status, or fails if the cluster was promoted or written to. Call it before a long download.
+pub async fn check_importable(client: &Client) -> Result<StandbyStatus, LoadError> {
+    let status = status(client).await?;
+    match (status.phase(), current_revision(&status)) {
+        (Phase::Promoted, _) => Err(LoadError::Promoted),
+        (Phase::None, revision @ 2..) => Err(LoadError::Refused(format!(
+            "it holds its own data at revision {revision}; import into a new, empty cluster"
+        ))),
+        _ => Ok(status),
+    }
+}
+
+fn current_revision(status: &StandbyStatus) -> i64 {
+    status.header.map_or(status.revision, |header| header.revision)
+}
+
+/// One session of an import. Starting another one fences it.
+pub struct Import {
+    target: Target,
+    session: u64,
+    request_bytes_max: usize,
+}
+
+impl Import {
+    /// Joins the session in `status`. Several processes may replay the same revisions.
+    pub fn resume(client: &Client, status: &StandbyStatus) -> Import {
+        let limit = usize::try_from(status.max_request_bytes).unwrap_or(usize::MAX);
+        Import {
+            target: Target::new(client),
+            session: status.session,
+            request_bytes_max: limit.max(REQUEST_BYTES_MIN),
+        }
+    }
+
+    /// Verifies the checksum, discards any earlier import, and loads the snapshot.
+    pub async fn load(
+        client: &Client,
+        snapshot: Snapshot<'_>,
+        progress: impl Fn(u64, u64) + Send + Sync + 'static,
+    ) -> Result<(Import, Summary), LoadError> {
+        let Snapshot { source, path, checksum, allow_reads } = snapshot;
+        let file = path.to_owned();
+        let compact_revision = blocking(move || kvorum_snapshot::compacted_revision(&file, checksum)).await?;
+        let begin = pb::BeginRequest { source: source.to_owned(), compact_revision };
+        let import = Import::resume(client, &Target::new(client).call(&begin).await?);
+
+        let (sender, batches) = mpsc::channel(1);
+        let (file, batcher) = (path.to_owned(), Batcher::new(import.batch_bytes()));
+        let reader = blocking(move || read_batches(&file, batcher, &sender, &progress));
+        let (summary, records) = tokio::join!(reader, import.load_batches(batches));
+        // A failed request also stops the reader, so its error comes first.
+        let (records, summary) = (records?, summary?);
+
+        let follow =
+            pb::FollowRequest { session: import.session, records, revision: summary.revision, allow_reads };
+        import.target.call(&follow).await?;
+        Ok((import, summary))
+    }
+
+    /// Pipelines the batches and returns the number of records.
+    async fn load_batches(&self, mut batches: mpsc::Receiver<Vec<pb::Record>>) -> Result<u64, LoadError> {
+        let (mut count, slots) = (0, Semaphore::new(LOADS_IN_FLIGHT as usize));
+        let loads = stream::poll_fn(|context| batches.poll_recv(context)).map(|records| {
+            let request = pb::LoadRequest { session: self.session, offset: count, records };
+            count += request.records.len() as u64;
+            self.load_batch(request, &slots)
+        });
+        loads.buffered(LOADS_IN_FLIGHT as usize).try_collect::<()>().await?;
+        Ok(count)
+    }
+
+    async fn load_batch(&self, request: pb::LoadRequest, slots: &Semaphore) -> Result<(), LoadError> {
+        // A staged request cannot be pipelined, so it takes every slot.
+        let _slots = slots.acquire_many(if self.fits(&request) { 1 } else { LOADS_IN_FLIGHT }).await;
+        self.send(request, Request::Load).await
+    }
+
+    /// Applies consecutive revisions, skipping those that the cluster already has.
+    pub async fn replay(&self, changes: &[Change]) -> Result<(), LoadError> {
+        let mut batcher = Batcher::new(self.batch_bytes());
+        let mut batches: Vec<_> = changes.iter().filter_map(|change| batcher.push(&change.events)).collect();
+        batches.extend(batcher.flush());
+        for events in batches {
+            self.send(pb::ReplayRequest { session: self.session, events }, Request::Replay).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn compact(&self, revision: i64) -> Result<(), LoadError> {
+        self.target.call(&pb::CompactRequest { session: self.session, revision }).await.map(drop)
+    }
+
+    /// Returns the page of keys at `revision` that follows the key `after`.
+    pub async fn scan(&self, revision: i64, after: Bytes) -> Result<pb::ScanResponse, LoadError> {
+        self.target.call(&pb::ScanRequest { session: self.session, revision, after }).await
+    }
+
+    /// Returns the status, or fails if this session has ended.
+    pub async fn status(&self) -> Result<StandbyStatus, LoadError> {
+        match self.target.status().await? {
+            status if status.phase() == Phase::Promoted => Err(LoadError::Promoted),
+            status if status.session != self.session => Err(LoadError::Fenced),
+            status => Ok(status),
+        }
+    }
+
+    /// Makes the cluster writable and returns its revision.
+    pub async fn promote(&self, promotion: Promotion) -> Result<i64, LoadError> {
+        let AuthImage { enabled, revision, users, roles } = promotion.auth;
+        let request = pb::PromoteRequest {
+            session: self.session,
+            revision: promotion.revision,
+            leases: promotion.leases.into_iter().map(|(id, ttl)| pb::Lease { id, ttl }).collect(),
+            auth: Some(pb::Auth { enabled, revision, users, roles }),
+            bump_to: promotion.bump_to.unwrap_or(0),
+            ..Default::default()
+        };
+        match self.send(request, Request::Promote).await {
+            // An earlier attempt succeeded, but its response was lost.
+            Err(LoadError::Promoted) if self.target.status().await?.session == self.session => {}
+            result => result?,
+        }
+        Ok(promotion.bump_to.unwrap_or(promotion.revision))
+    }
+
+    /// Sends a request whole if it fits, and otherwise in parts.
+    async fn send<Q: UnaryRequest>(&self, request: Q, step: fn(Q) -> Request) -> Result<(), LoadError> {
+        if self.fits(&request) {
+            return self.target.call(&request).await.map(drop);
+        }
+        let encoded = Bytes::from(pb::Step { request: Some(step(request)) }.encode_to_vec());
+        // Another process can displace an unfinished upload.
+        for _ in 1..STAGE_ATTEMPTS {
+            match self.stage(&encoded).await {
+                Err(LoadError::OutOfOrder(_)) => {}
+                result => return result,
+            }
+        }
+        self.stage(&encoded).await
+    }
+
+    async fn stage(&self, encoded: &Bytes) -> Result<(), LoadError> {
+        // The ID depends only on the contents, so processes that replay the same revision share one upload.
+        let id = digest(&SHA256, encoded).as_ref().get_u64().max(1);
+        let (session, size, mut offset) = (self.session, encoded.len() as u64, 0);
+        for part in encoded.chunks(self.batch_bytes()) {
+            self.target
+                .call(&pb::StageRequest { session, id, size, offset, data: encoded.slice_ref(part) })
+                .await?;
+            offset += part.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn fits(&self, request: &impl Message) -> bool {
+        request.encoded_len() <= self.request_bytes_max
+    }
+
+    fn batch_bytes(&self) -> usize {
+        self.request_bytes_max.min(BATCH_BYTES_MAX) - ENVELOPE_BYTES
+    }
+}
+
+/// Sends the records of a snapshot to `batches`, and stops if the receiver is dropped.
+fn read_batches(
+    path: &Path,
+    mut batcher: Batcher<pb::Record>,
+    batches: &mpsc::Sender<Vec<pb::Record>>,
+    progress: Progress<'_>,
+) -> Result<Summary, FileError> {
+    let send = |batch: Option<Vec<pb::Record>>| {
+        let sent = batch.map_or(Ok(()), |batch| batches.blocking_send(batch));
+        sent.map_err(|_| kvorum_snapshot::Error::Io(io::ErrorKind::BrokenPipe.into()))
+    };
+    let visit = |record: StoredRecord<'_>| {
+        send(batcher.push(&[pb::Record {
+            revision: record.main.0,
+            sub_revision: record.sub,
+            tombstone: record.is_tombstone,
+            key_value: Bytes::copy_from_slice(record.body),
+        }]))
+    };
+    let summary = kvorum_snapshot::scan(path, Checksum::Ignore, visit, progress)?;
+    send(batcher.flush()).map_err(|error| FileError { path: path.to_owned(), error })?;
+    Ok(summary)
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}

@@ -1,0 +1,66 @@
+//! Calls the standby service with retries.
+//!
+//! Calls stay on one member until it fails, because only a single member can order pipelined requests.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kvorum_client::{Client, UnaryRequest};
+use kvorum_proto::kvorumpb as pb;
+use tokio::time::{Instant, sleep};
+
+use super::LoadError;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub(super) struct Target {
+    members: Vec<Client>,
+    current: AtomicUsize,
+}
+
+impl Target {
+    pub(super) fn new(client: &Client) -> Target {
+        let client = client
+            .clone()
+            .patient(false)
+            .with_call_timeout(CALL_TIMEOUT)
+            .with_message_limits(usize::MAX, usize::MAX);
+        Target { members: client.each().collect(), current: AtomicUsize::new(0) }
+    }
+
+    pub(super) async fn status(&self) -> Result<pb::StandbyStatus, LoadError> {
+        self.retry(&pb::StatusRequest {}).await
+    }
+
+    pub(super) async fn call<Q: UnaryRequest>(&self, request: &Q) -> Result<Q::Response, LoadError> {
+        let result = self.retry(request).await;
+        // A promotion can enable auth, which locks out an importer that has no credentials.
+        if matches!(result, Err(LoadError::Denied(_))) && self.status().await?.phase() == pb::Phase::Promoted
+        {
+            return Err(LoadError::Promoted);
+        }
+        result
+    }
+
+    async fn retry<Q: UnaryRequest>(&self, request: &Q) -> Result<Q::Response, LoadError> {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        loop {
+            let index = self.current.load(Relaxed);
+            let result =
+                self.members[index % self.members.len()].call(request).await.map_err(LoadError::from);
+            match result {
+                _ if Instant::now() >= deadline => return result,
+                Err(LoadError::Unavailable(_)) => {
+                    self.current.fetch_max(index + 1, Relaxed);
+                }
+                // The previous request in the pipeline is being retried.
+                Err(LoadError::OutOfOrder(_)) if Q::PATH == pb::LoadRequest::PATH => {}
+                _ => return result,
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
