@@ -1,0 +1,113 @@
+//! Live migration from etcd: a snapshot, then every change with its revision, then a verified cutover.
+//!
+//! The target cluster holds all state, including the source's cluster ID and the last revision. So a follower can
+//! restart anywhere, and promotion needs no connection to it. `keys` and `rules` decide whether to promote.
+
+mod follow;
+mod keys;
+mod lag;
+mod promote;
+mod rules;
+mod source;
+
+use std::path::PathBuf;
+
+use kvorum_client::Client;
+use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
+use kvorum_core::transfer::{FailureReason, TransferError};
+use kvorum_proto::kvorumpb::{Phase, StandbyStatus, StatusRequest};
+
+use crate::feed::{FeedError, Position};
+use crate::load::{self, LoadError};
+pub use follow::FollowOptions;
+
+/// The source of a migration in the standby status is this prefix and a cluster ID in hexadecimal.
+const SOURCE_PREFIX: &str = "etcd cluster ";
+
+pub struct Migration {
+    pub source: Client,
+    pub target: Client,
+    /// Needs space for one snapshot of the source.
+    pub scratch_dir: PathBuf,
+}
+
+/// Returns the state of the target, and its lag if `source` is given. It fails within the clients' own timeouts.
+pub async fn status(target: &Client, source: Option<&Client>) -> Result<MigrationStatus, TransferError> {
+    let standby = target.call(&StatusRequest {}).await.map_err(LoadError::from)?;
+    let mut status = describe(&standby);
+    if let (Some(source), Some(position), Phase::Following) = (source, position(&standby), standby.phase()) {
+        let head = source::head(source).await?;
+        position.check_precedes(head).map_err(source_changed)?;
+        status.source_revision = Some(head.revision);
+        status.lag_revisions = Some(head.revision - position.revision);
+    }
+    Ok(status)
+}
+
+/// Returns the status of a promoted target. One that was restored from a backup is not a finished migration.
+async fn final_status(target: &Client) -> Result<MigrationStatus, TransferError> {
+    let standby = load::status(target).await?;
+    position(&standby).map(|_| describe(&standby)).ok_or_else(|| LoadError::Promoted.into())
+}
+
+fn describe(standby: &StandbyStatus) -> MigrationStatus {
+    let phase = match standby.phase() {
+        Phase::None | Phase::Waiting => MigrationPhase::Pending,
+        Phase::Loading => MigrationPhase::Loading,
+        Phase::Following => MigrationPhase::Following,
+        Phase::Promoted => MigrationPhase::Promoted,
+    };
+    let source_cluster_id = standby.source.strip_prefix(SOURCE_PREFIX).map(str::to_owned);
+    MigrationStatus { phase, source_cluster_id, revision: standby.revision, ..Default::default() }
+}
+
+/// Returns how far the target has copied its source, or `None` if no migration has begun.
+fn position(standby: &StandbyStatus) -> Option<Position> {
+    let cluster_id = u64::from_str_radix(standby.source.strip_prefix(SOURCE_PREFIX)?, 16).ok()?;
+    Some(Position { cluster_id, revision: standby.revision })
+}
+
+fn source_changed(cause: FeedError) -> TransferError {
+    FailureReason::SourceChanged.error(format!(
+        "the source is not the cluster that was copied: {cause}; check the source endpoints, or discard the copy \
+         with `kvorumctl migrate follow --restart`"
+    ))
+}
+
+/// Why an attempt to follow or promote ended.
+#[derive(Debug, PartialEq, Eq)]
+enum Stop {
+    Promoted,
+    /// The source no longer has the next revision.
+    NeedsSnapshot(FeedError),
+    Failed(TransferError),
+}
+
+impl From<TransferError> for Stop {
+    fn from(error: TransferError) -> Self {
+        Stop::Failed(error)
+    }
+}
+
+impl From<LoadError> for Stop {
+    fn from(error: LoadError) -> Self {
+        match error {
+            LoadError::Promoted => Stop::Promoted,
+            error => Stop::Failed(error.into()),
+        }
+    }
+}
+
+impl From<FeedError> for Stop {
+    fn from(error: FeedError) -> Self {
+        match error {
+            FeedError::Compacted { .. } | FeedError::Gap { .. } => Stop::NeedsSnapshot(error),
+            // The source may have been wiped, so the target could be the only copy of the data.
+            FeedError::ClusterChanged { .. } | FeedError::Rewound { .. } => source_changed(error).into(),
+            FeedError::Denied(cause) => source::denied(cause).into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,156 @@
+//! The cutover: verifies the target against a final snapshot and makes it writable.
+//!
+//! It replays missing revisions itself, so it works with or without a running follower. Only its last request changes
+//! anything that a follower would not change.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_client::Client;
+use kvorum_core::transfer::migration::MigrationStatus;
+use kvorum_core::transfer::{FailureReason, TransferError};
+use kvorum_proto::kvorumpb::{Phase, StatusRequest};
+use kvorum_snapshot::{Checksum, Summary};
+use tokio::time::{Instant, sleep};
+
+use super::keys::LiveKeys;
+use super::rules::{Cutover, Refusal};
+use super::source::{self, SnapshotFile};
+use super::{Migration, Stop, final_status, position};
+use crate::feed::{Change, Feed, Position, Update};
+use crate::load::{Import, LoadError, blocking};
+
+impl Migration {
+    /// Promotes the target if the source has had no write for at least `quiet_period` after the final snapshot.
+    /// Succeeds without contacting the source if the target is already promoted.
+    pub async fn promote(&self, quiet_period: Duration) -> Result<MigrationStatus, TransferError> {
+        match self.try_promote(quiet_period).await {
+            Ok(()) | Err(Stop::Promoted) => final_status(&self.target).await,
+            Err(Stop::NeedsSnapshot(cause)) => Err(refused(format!(
+                "cannot read the source's changes: {cause}; let the follower catch up and promote again"
+            ))),
+            Err(Stop::Failed(error)) => Err(error),
+        }
+    }
+
+    async fn try_promote(&self, quiet_period: Duration) -> Result<(), Stop> {
+        let standby = self.target.call(&StatusRequest {}).await.map_err(LoadError::from)?;
+        let position = match (standby.phase(), position(&standby)) {
+            (Phase::Promoted, _) => return Ok(()),
+            (Phase::Following, Some(position)) => position,
+            _ => {
+                let cause = "the target is not following a source; run `kvorumctl migrate follow` and wait for \
+                             the phase Following";
+                return Err(refused(cause).into());
+            }
+        };
+        let (member, head) = source::current_member(&self.source).await?;
+        position.check_precedes(head)?;
+        let file = SnapshotFile::download(&member, &self.scratch_dir, |_, _| {}).await?;
+        let quiet_since = Instant::now();
+        let (summary, keys) = blocking(move || read_snapshot(&file)).await?;
+        let cutover = Cutover::new(summary, keys.leased());
+
+        let promoter =
+            Promoter { member, import: Import::resume(&self.target, &standby), cluster_id: head.cluster_id };
+        let applied = promoter.import.status().await?.revision;
+        promoter.replay(applied, cutover.revision(), |_| Ok(())).await?;
+        promoter.compare(keys, cutover.revision()).await?;
+        sleep(quiet_period.saturating_sub(quiet_since.elapsed())).await;
+        promoter.commit(cutover).await
+    }
+}
+
+fn read_snapshot(file: &SnapshotFile) -> Result<(Summary, LiveKeys), LoadError> {
+    let mut keys = LiveKeys::default();
+    let summary =
+        kvorum_snapshot::scan(&file.path(), Checksum::Ignore, |record| keys.apply(record), &|_, _| {})?;
+    Ok((summary, keys))
+}
+
+struct Promoter {
+    /// One member of the source serves every read, because lease lists are not linearizable.
+    member: Client,
+    import: Import,
+    cluster_id: u64,
+}
+
+impl Promoter {
+    fn position(&self, revision: i64) -> Position {
+        Position { cluster_id: self.cluster_id, revision }
+    }
+
+    /// Checks and replays the revisions after `revision`, at least up to `until`.
+    async fn replay(
+        &self,
+        mut revision: i64,
+        until: i64,
+        mut check: impl FnMut(&Change) -> Result<(), Refusal>,
+    ) -> Result<(), Stop> {
+        if revision >= until {
+            return Ok(());
+        }
+        let mut feed = Feed::after(&self.member, self.position(revision));
+        while revision < until {
+            match feed.next().await? {
+                Update::Changes { changes, .. } => {
+                    changes.iter().try_for_each(&mut check).map_err(refused)?;
+                    self.import.replay(&changes).await?;
+                    revision += changes.len() as i64;
+                }
+                Update::Progress { revision, .. } => {
+                    self.position(until).check_precedes(self.position(revision))?
+                }
+                Update::Interrupted(cause) => return Err(source::unavailable(cause).into()),
+                Update::Connected { .. } => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn compare(&self, mut keys: LiveKeys, revision: i64) -> Result<(), Stop> {
+        let mut after = Bytes::new();
+        loop {
+            let page = self.import.scan(revision, after).await?;
+            keys.compare(&page).map_err(refused)?;
+            match page.kvs.last() {
+                Some(last) if page.more => after = last.key.clone(),
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// Promotes once the source has no unchecked revision. Each repetition uses up a lease, so the loop ends.
+    async fn commit(&self, mut cutover: Cutover) -> Result<(), Stop> {
+        loop {
+            let applied = self.import.status().await?.revision;
+            // AuthStatus goes through Raft, which also brings the member's lease list up to date.
+            let auth = source::auth_status(&self.member).await?;
+            let leases = source::leases(&self.member).await?;
+            let head = source::head(&self.member).await?;
+            self.position(applied).check_precedes(head)?;
+            if head.revision > cutover.revision() {
+                self.replay(cutover.revision(), head.revision, |change| cutover.accept(change)).await?;
+                continue;
+            }
+            match self.import.promote(cutover.decide(&leases, &auth).map_err(refused)?).await {
+                Ok(_) => return Ok(()),
+                Err(LoadError::Unavailable(cause)) => return Err(outcome_unknown(&cause).into()),
+                // The follower replayed another revision first.
+                Err(_) if self.import.status().await?.revision > cutover.revision() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}
+
+fn refused(cause: impl std::fmt::Display) -> TransferError {
+    FailureReason::PromotionRefused.error(format!("promotion refused: {cause}"))
+}
+
+fn outcome_unknown(cause: &str) -> TransferError {
+    FailureReason::ClusterUnavailable.error(format!(
+        "the target cluster did not confirm the promotion, which may still take effect: {cause}; keep the writers \
+         stopped and promote again"
+    ))
+}

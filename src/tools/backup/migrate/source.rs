@@ -1,0 +1,118 @@
+//! Reads from the cluster that is being migrated. Nothing here changes it.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use kvorum_client::{Client, Error};
+use kvorum_core::transfer::{FailureReason, TransferError};
+use kvorum_proto::etcdserverpb as pb;
+
+use crate::feed::{self, Position, ZERO};
+use crate::load::blocking;
+
+const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+
+pub(super) fn denied(cause: impl std::fmt::Display) -> TransferError {
+    FailureReason::SourceDenied.error(format!(
+        "the source denied access: {cause}; use the password or certificate of a user with the root role"
+    ))
+}
+
+pub(super) fn unavailable(cause: impl std::fmt::Display) -> TransferError {
+    FailureReason::SourceUnavailable.error(format!("cannot read the source: {cause}"))
+}
+
+fn failure(error: Error) -> TransferError {
+    if feed::is_denied(&error) { denied(error) } else { unavailable(error) }
+}
+
+pub(super) async fn head(source: &Client) -> Result<Position, TransferError> {
+    feed::head(source).await.map_err(failure)
+}
+
+/// Returns the first member that serves a linearizable read, which proves that it has every acknowledged write.
+pub(super) async fn current_member(source: &Client) -> Result<(Client, Position), TransferError> {
+    let mut last = Error::NoEndpoint;
+    for member in source.clone().patient(false).each() {
+        match feed::head(&member).await {
+            Ok(head) => return Ok((member, head)),
+            Err(error) if feed::is_denied(&error) => return Err(denied(error)),
+            Err(error) => last = error,
+        }
+    }
+    Err(unavailable(last))
+}
+
+pub(super) async fn auth_status(member: &Client) -> Result<pb::AuthStatusResponse, TransferError> {
+    member.call(&pb::AuthStatusRequest {}).await.map_err(failure)
+}
+
+pub(super) async fn leases(member: &Client) -> Result<BTreeSet<i64>, TransferError> {
+    let list = member.call(&pb::LeaseLeasesRequest {}).await.map_err(failure)?;
+    Ok(list.leases.iter().map(|lease| lease.id).collect())
+}
+
+/// Returns the compacted revision, capped at `limit`, if it is above `known`.
+///
+/// This is a binary search with reads of one key. HashKV reports the same number, but scans the whole database.
+pub(super) async fn find_compaction(source: &Client, known: i64, limit: i64) -> Result<Option<i64>, Error> {
+    let (mut low, mut high) = (known.max(1), limit);
+    if low >= high || !is_compacted(source, low).await? {
+        return Ok(None);
+    }
+    while high - low > 1 {
+        let middle = low.midpoint(high);
+        if is_compacted(source, middle).await? {
+            low = middle;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(Some(high))
+}
+
+async fn is_compacted(source: &Client, revision: i64) -> Result<bool, Error> {
+    match source
+        .range(&pb::RangeRequest { key: ZERO, revision, count_only: true, ..Default::default() })
+        .await
+    {
+        Err(error) if error.text() == Some(COMPACTED) => Ok(true),
+        result => result.map(|_| false),
+    }
+}
+
+/// A verified snapshot. The file has no name, so even a killed process leaves no copy of the data behind.
+pub(super) struct SnapshotFile(File);
+
+impl SnapshotFile {
+    pub(super) async fn download(
+        member: &Client,
+        directory: &Path,
+        progress: impl Fn(u64, u64),
+    ) -> Result<SnapshotFile, TransferError> {
+        let cannot_write = |error: io::Error| {
+            FailureReason::LocalIoError.error(format!(
+                "cannot save the source's snapshot in {directory:?}: {error}; set --scratch-dir to a writable \
+                 directory with space for the source's database"
+            ))
+        };
+        let mut file = SnapshotFile(tempfile::tempfile_in(directory).map_err(cannot_write)?);
+        let mut stream = member.snapshot().await.map_err(failure)?;
+        let mut received = 0;
+        while let Some(chunk) = stream.next().await.transpose().map_err(failure)? {
+            file.0.write_all(&chunk.blob).map_err(cannot_write)?;
+            received += chunk.blob.len() as u64;
+            progress(received, received.saturating_add(chunk.remaining_bytes));
+        }
+        let verified = blocking(move || kvorum_snapshot::verify(&file.path(), &|_, _| {}).map(|()| file));
+        verified.await.map_err(|damage| unavailable(damage.error))
+    }
+
+    /// Returns a path that is valid until `self` is dropped.
+    pub(super) fn path(&self) -> PathBuf {
+        format!("/dev/fd/{}", self.0.as_raw_fd()).into()
+    }
+}

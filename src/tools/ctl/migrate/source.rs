@@ -1,0 +1,71 @@
+//! Reads the `--source-` flags. The source never gets the target's certificates or credentials.
+
+use kvorum_client::{Client, Identity, Tls, User};
+
+use crate::Session;
+use crate::cli::Flags;
+use crate::fail::{Failure, describe_io};
+use crate::globals::Globals;
+use crate::security::{Credentials, Security};
+
+const USER_VARIABLE: &str = "KVORUM_SOURCE_USER";
+const PASSWORD_VARIABLE: &str = "KVORUM_SOURCE_PASSWORD";
+
+/// Returns a client with the timeouts of `globals`.
+pub(super) fn client(session: &Session, mut globals: Globals) -> Result<Client, Failure> {
+    globals.endpoints = read_endpoints(&session.flags)?;
+    globals.security = Security {
+        tls: read_tls(&session.flags)?,
+        server_name: session.flags.non_empty("source-server-name").map(str::to_owned),
+        credentials: read_user(session)?.map_or(Credentials::None, Credentials::User),
+    };
+    globals
+        .client()
+        .map_err(|failure| Failure::bad_args(format!("--source-endpoints: {}", failure.message())))
+}
+
+fn read_endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
+    let mut endpoints: Vec<_> =
+        flags.list("source-endpoints").iter().map(|url| url.trim().to_owned()).collect();
+    endpoints.retain(|endpoint| !endpoint.is_empty());
+    if endpoints.is_empty() {
+        return Err(Failure::bad_args("--source-endpoints is required; set it to the client URLs of etcd"));
+    }
+    Ok(endpoints)
+}
+
+fn read_tls(flags: &Flags) -> Result<Tls, Failure> {
+    let identity = match (flags.non_empty("source-cert"), flags.non_empty("source-key")) {
+        (Some(certificate), Some(key)) => Some(Identity { certificate: certificate.into(), key: key.into() }),
+        (None, None) => None,
+        _ => return Err(Failure::bad_args("--source-cert and --source-key must be set together")),
+    };
+    let ca = flags.non_empty("source-cacert").map(Into::into);
+    let by_default = ca.is_some() || identity.is_some() || flags.non_empty("source-server-name").is_some();
+    let tls = Tls { ca, identity, by_default, skip_verify: false };
+    if by_default {
+        tls.check().map_err(|error| Failure::bad_args(format!("TLS files of the source: {error}")))?;
+    }
+    Ok(tls)
+}
+
+fn read_user(session: &Session) -> Result<Option<User>, Failure> {
+    let name = session.flags.non_empty("source-user").unwrap_or(session.variable(USER_VARIABLE));
+    let password = match session.flags.non_empty("source-password-file") {
+        Some(path) => std::fs::read_to_string(path).map_err(|error| {
+            Failure::bad_args(format!("cannot read --source-password-file={path}: {}", describe_io(&error)))
+        })?,
+        None => session.variable(PASSWORD_VARIABLE).to_owned(),
+    };
+    // Files and Secrets often end with a line break. The messages omit the name, which may be `user:password`.
+    match (name.trim_end_matches(['\r', '\n']), password.trim_end_matches(['\r', '\n'])) {
+        ("", "") => Ok(None),
+        ("", _) => Err(Failure::bad_args(format!(
+            "the source password has no user; set --source-user or {USER_VARIABLE}"
+        ))),
+        (_, "") => Err(Failure::bad_args(format!(
+            "the source user has no password; put it in --source-password-file or {PASSWORD_VARIABLE}"
+        ))),
+        (name, password) => Ok(Some(User { name: name.to_owned(), password: password.to_owned() })),
+    }
+}
