@@ -1,0 +1,138 @@
+//! Moves a real kube-apiserver from etcd to Kvorum.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use serde_json::Value;
+
+use super::fixture::*;
+use crate::certificates::Authority;
+use crate::common::address::Address;
+use crate::common::bench::Bench;
+use crate::common::member::PATIENCE;
+use crate::common::process::{Launch, Process};
+use crate::common::tools::tool;
+use crate::common::wait::until;
+
+struct ApiServer<'a> {
+    bench: &'a Bench,
+    address: Address,
+}
+
+impl<'a> ApiServer<'a> {
+    fn prepare(bench: &'a Bench) -> Self {
+        let address = Address::claim();
+        Authority::new(bench.folder(), "ca").issue("api", &[&address.ip().to_string()]);
+        fs::write(bench.folder().join("tokens.csv"), "test-token,admin,1,system:masters\n").unwrap();
+        ApiServer { bench, address }
+    }
+
+    async fn start(&self, store: &str) -> Process {
+        let ip = self.address.ip();
+        let flags = format!(
+            "--etcd-servers={store} --bind-address={ip} --advertise-address={ip} --secure-port=6443 \
+             --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24 --authorization-mode=RBAC \
+             --token-auth-file=tokens.csv --tls-cert-file=api.pem --tls-private-key-file=api.key \
+             --service-account-issuer=https://{ip} --service-account-key-file=api.pem \
+             --service-account-signing-key-file=api.key"
+        );
+        let mut process = Process::start(&Launch {
+            program: tool("kube-apiserver"),
+            arguments: flags.split_whitespace().map(str::to_owned).collect(),
+            environment: Vec::new(),
+            folder: self.bench.folder().to_owned(),
+            log: self.bench.log_file("kube-apiserver"),
+        });
+        until("kube-apiserver to be ready", 3 * PATIENCE, async || {
+            assert_eq!(process.ended(), None);
+            self.kubectl("get --raw /readyz").await
+        })
+        .await;
+        process
+    }
+
+    async fn kubectl(&self, arguments: &str) -> Result<String, String> {
+        let (ip, directory) = (self.address.ip(), self.bench.folder().display());
+        let line = format!(
+            "--kubeconfig=/dev/null --server=https://{ip}:6443 --certificate-authority={directory}/ca.pem \
+             --token=test-token --cache-dir={directory}/cache {arguments}"
+        );
+        run(tool("kubectl"), &line).await
+    }
+
+    /// Writes objects of several kinds, including an Event, which has an etcd lease.
+    async fn populate(&self, namespace: &str) {
+        let event = self.bench.folder().join("event.yaml");
+        let involved = format!("involvedObject: {{kind: Deployment, name: web, namespace: {namespace}}}");
+        fs::write(&event, format!("apiVersion: v1\nkind: Event\nmetadata: {{name: web}}\n{involved}\n"))
+            .unwrap();
+        for command in [
+            &format!("create namespace {namespace}"),
+            &format!("create --validate=false -f {}", event.display()),
+            "create deployment web --image=web",
+            "scale deployment web --replicas=3",
+            "create secret generic web --from-literal=a=b",
+            "create configmap deleted",
+            "delete configmap deleted",
+        ] {
+            self.kubectl(&format!("--namespace={namespace} {command}")).await.unwrap();
+        }
+    }
+
+    /// Returns the resourceVersion of every stored object, by kind, namespace and name.
+    async fn resource_versions(&self) -> BTreeMap<String, i64> {
+        let resources = self.kubectl("api-resources --verbs=list,watch -o name").await.unwrap();
+        let list =
+            self.kubectl(&format!("get -A -o json {}", resources.trim().replace('\n', ","))).await.unwrap();
+        let list: Value = serde_json::from_str(&list).unwrap();
+        let entry = |object: &Value| {
+            let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
+            let name = [object["kind"].as_str().unwrap(), field("namespace"), field("name")].join("/");
+            (name, field("resourceVersion").parse().unwrap())
+        };
+        let mut versions: BTreeMap<_, _> = list["items"].as_array().unwrap().iter().map(entry).collect();
+        // The API server renews its own identity Lease every few seconds.
+        versions.retain(|name, _| !name.starts_with("Lease/kube-system/apiserver-"));
+        versions
+    }
+}
+
+#[test]
+#[ignore = "needs kube-apiserver; run make test-long PART=migration"]
+fn kube_apiserver_keeps_every_resource_version() {
+    test(async |bench| {
+        let mut etcd = etcd(bench, "etcd");
+        let ((), cluster) = tokio::join!(start(&mut etcd), standby(bench, 3));
+        let api = ApiServer::prepare(bench);
+        let process = api.start(&etcd.client_url).await;
+        api.populate("in-snapshot").await;
+        let migrate = Migrate::new(bench, &etcd.client_url, &cluster.members);
+        let follower = migrate.follow("");
+        follower.wait_for_revision(2).await;
+        api.populate("replayed").await;
+        let before = api.resource_versions().await;
+        assert!(before.len() > 100 && before.contains_key("Event/replayed/web"), "{before:?}");
+
+        drop(process);
+        let stored = contents(etcd.client()).await;
+        migrate.spawn("promote").assert_promoted(stored.0).await;
+        follower.running.assert_promoted(stored.0).await;
+        etcd.kill();
+        assert!(contents(&cluster.client()).await == stored, "the stored keys differ");
+
+        let _process = api.start(&cluster.client().endpoints().collect::<Vec<_>>().join(",")).await;
+        let after = api.resource_versions().await;
+        let changed: Vec<_> =
+            before.iter().filter(|(name, version)| after.get(*name) != Some(version)).collect();
+        assert!(changed.is_empty(), "{changed:?}");
+        bench.note(&format!("{} objects kept their resourceVersion", before.len()));
+
+        // A version that was read from etcd is valid for exactly one conditional update on Kvorum.
+        let version = before["Deployment/replayed/web"];
+        let scale = |replicas| {
+            format!("-n replayed scale deployment web --replicas={replicas} --resource-version={version}")
+        };
+        api.kubectl(&scale(4)).await.unwrap();
+        assert!(api.kubectl(&scale(5)).await.unwrap_err().contains("resource version"));
+    });
+}

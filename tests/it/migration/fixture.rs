@@ -1,0 +1,165 @@
+//! Starts the two clusters and runs `kvorumctl migrate` between them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kvorum::client::Client;
+use kvorum::proto::etcdserverpb as pb;
+use kvorum::proto::mvccpb::KeyValue;
+use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
+use kvorum_core::transfer::{FailureReason, Outcome, STATUS_PATH};
+
+use crate::common::address::Address;
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::call::range;
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::{Member, PATIENCE, TIMEOUTS};
+use crate::common::process::{Launch, Process, read_log};
+use crate::common::tools::{Server, tool};
+use crate::common::wait::{holds, until};
+
+pub(super) fn test(body: impl AsyncFnOnce(&Bench)) {
+    our_story(Turn::Shared, Duration::from_secs(120), body);
+}
+
+/// Returns a single etcd member that has not been started.
+pub(super) fn etcd(bench: &Bench, program: &str) -> Member {
+    let server = Server { path: tool(program), is_ours: false };
+    let plan = Plan { server, members: 1, flags: vec!["--bcrypt-cost=4".into()], ..Plan::default() };
+    Cluster::prepare(bench, plan).members.remove(0)
+}
+
+pub(super) async fn start(member: &mut Member) {
+    member.start();
+    member.ready().await;
+}
+
+/// Starts a standby whose request limit is lower than etcd's, so large values must be sent in parts.
+pub(super) async fn standby(bench: &Bench, members: usize) -> Cluster {
+    let flags = vec!["--kvorum-standby".into(), "--max-request-bytes=300000".into()];
+    Cluster::form(bench, Plan { members, flags, ..Plan::default() }).await
+}
+
+pub(super) fn put_request(key: &str, value: impl Into<Vec<u8>>) -> pb::PutRequest {
+    pb::PutRequest { key: key.to_owned().into(), value: value.into().into(), ..Default::default() }
+}
+
+/// Returns the revision of the write.
+pub(super) async fn put(client: &Client, key: &str, value: impl Into<Vec<u8>>) -> i64 {
+    client.put(&put_request(key, value)).await.unwrap().header.unwrap().revision
+}
+
+/// Returns the revision and every key.
+pub(super) async fn contents(client: &Client) -> (i64, Vec<KeyValue>) {
+    let response =
+        range(client, &pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() })
+            .await;
+    (response.header.unwrap().revision, response.kvs)
+}
+
+/// Runs a program without quoting. Returns standard output, or standard error if it fails.
+pub(super) async fn run(program: PathBuf, arguments: &str) -> Result<String, String> {
+    let mut command = tokio::process::Command::new(program);
+    let output = command.args(arguments.split_whitespace()).kill_on_drop(true).output().await.unwrap();
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+pub(super) async fn etcdctl(member: &Member, arguments: &str) -> Result<String, String> {
+    let timeouts = "--dial-timeout=30s --command-timeout=30s";
+    run(tool("etcdctl"), &format!("--endpoints={} {timeouts} {arguments}", member.client_url)).await
+}
+
+pub(super) struct Migrate<'a> {
+    bench: &'a Bench,
+    pub flags: String,
+    pub environment: Vec<(String, String)>,
+}
+
+impl<'a> Migrate<'a> {
+    pub(super) fn new(bench: &'a Bench, source: &str, target: &[Member]) -> Self {
+        let target: Vec<_> = target.iter().map(|member| member.client_url.as_str()).collect();
+        let flags =
+            format!("--source-endpoints={source} --endpoints={} --command-timeout=20s", target.join(","));
+        Migrate { bench, flags, environment: Vec::new() }
+    }
+
+    pub(super) fn spawn(&self, command: &str) -> Running {
+        let log = self.bench.log_file("migrate");
+        let line = format!("migrate {} {command} --result-file={}.json", self.flags, log.display());
+        let process = Process::start(&Launch {
+            program: env!("CARGO_BIN_EXE_kvorumctl").into(),
+            arguments: line.split_whitespace().map(str::to_owned).collect(),
+            environment: self.environment.clone(),
+            folder: self.bench.folder().to_owned(),
+            log: log.clone(),
+        });
+        Running { process, log }
+    }
+
+    pub(super) fn follow(&self, flags: &str) -> Follower {
+        let address = Address::claim();
+        let listen = address.client_url().replace("http://", "--status-listen=");
+        Follower { running: self.spawn(&format!("follow {listen} {flags}")), address }
+    }
+
+    pub(super) async fn status(&self) -> MigrationStatus {
+        let line = format!("migrate status -w json {}", self.flags);
+        serde_json::from_str(&run(env!("CARGO_BIN_EXE_kvorumctl").into(), &line).await.unwrap()).unwrap()
+    }
+}
+
+pub(super) struct Running {
+    pub process: Process,
+    log: PathBuf,
+}
+
+impl Running {
+    async fn outcome(mut self) -> Outcome<MigrationStatus> {
+        let exit = self.process.end(PATIENCE).await;
+        let result = read_log(&self.log.with_added_extension("json"));
+        assert!(!(read_log(&self.log) + &result).contains("secret"), "a password was printed");
+        let outcome = serde_json::from_str(&result).unwrap();
+        assert_eq!(exit.success(), matches!(outcome, Outcome::Succeeded(_)));
+        outcome
+    }
+
+    pub(super) async fn assert_promoted(self, revision: i64) {
+        match self.outcome().await {
+            Outcome::Succeeded(status) => {
+                assert_eq!((status.phase, status.revision), (MigrationPhase::Promoted, revision))
+            }
+            Outcome::Failed(error) => panic!("{error:?}"),
+        }
+    }
+
+    pub(super) async fn assert_fails(self, reason: FailureReason, text: &str) {
+        let outcome = self.outcome().await;
+        let is_expected = matches!(&outcome, Outcome::Failed(error) if error.reason == reason && error.message.contains(text));
+        assert!(is_expected, "expected {reason} with {text:?}: {outcome:?}");
+    }
+}
+
+pub(super) struct Follower {
+    pub running: Running,
+    address: Address,
+}
+
+impl Follower {
+    pub(super) async fn wait_for(&self, condition: impl Fn(&MigrationStatus) -> bool) -> MigrationStatus {
+        let client = Client::connect([self.address.client_url()], TIMEOUTS).unwrap();
+        until("the follower's status", PATIENCE, async || {
+            let response = client.http_get(STATUS_PATH).await.map_err(|error| error.to_string())?;
+            let status: MigrationStatus = serde_json::from_slice(&response.body).unwrap();
+            holds(condition(&status), &status).map(|()| status)
+        })
+        .await
+    }
+
+    pub(super) async fn wait_for_revision(&self, revision: i64) -> MigrationStatus {
+        self.wait_for(|status| {
+            status.revision >= revision && status.lag_revisions == Some(0) && status.error.is_none()
+        })
+        .await
+    }
+}
