@@ -318,8 +318,8 @@ impl Members {
                 self.denied.lock().insert(url.to_owned());
                 Answer::Silent { detail: error.to_string() }
             }
-            // Somebody is there and does not serve.
-            Err(error) if !error.is_unsent() => {
+            // With TLS, HTTP/2 is refused in the handshake, which looks like an unreachable member.
+            Err(error) if !error.is_unsent() || url.starts_with("https://") => {
                 let silent = || Answer::Silent { detail: error.to_string() };
                 self.standing(url).await.unwrap_or_else(silent)
             }
