@@ -12,3 +12,5 @@ pub mod yaml;
 pub mod flags;
 pub mod membership;
 pub mod recovery;
+#[doc(hidden)]
+pub mod transfer;

@@ -1,0 +1,119 @@
+//! The interface between the operator and the `kvorumctl` commands that move data: store URLs, results and status.
+//!
+//! The two may come from different releases, so readers ignore unknown fields and accept unknown reasons.
+
+mod backup;
+pub mod migration;
+mod store;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use backup::{ArchiveStatus, BackupInfo, PruneResult, RestoreResult, SaveResult, Window};
+pub use store::{Provider, StoreUrl, check_endpoint, check_name, check_object_path};
+
+/// The route that `--status-listen` serves.
+pub const STATUS_PATH: &str = "/status";
+
+/// Keeps a result within the 4 kB of a termination message, even if JSON escapes every character.
+const MESSAGE_BYTES_MAX: usize = 1000;
+
+/// The contents of `--result-file`: `{"succeeded": {...}}` or `{"failed": {"reason": ..., "message": ...}}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Outcome<T> {
+    Succeeded(T),
+    Failed(TransferError),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct TransferError {
+    pub reason: FailureReason,
+    pub message: String,
+}
+
+impl TransferError {
+    /// Shortens the message to one bounded line.
+    pub fn new(reason: FailureReason, message: impl fmt::Display) -> Self {
+        let mut message = message.to_string().replace(char::is_control, " ");
+        if message.len() > MESSAGE_BYTES_MAX {
+            message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+            message.push_str("...");
+        }
+        Self { reason, message }
+    }
+}
+
+/// Why a transfer failed. `Display` gives a valid condition reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureReason {
+    InvalidArgument,
+    StoreUnavailable,
+    StoreAccessDenied,
+    /// The bucket, container or directory does not exist.
+    StoreNotFound,
+    BackupNotFound,
+    BackupExists,
+    BackupCorrupt,
+    /// A newer release wrote the data.
+    UnsupportedVersion,
+    TargetOutsideWindow,
+    ClusterUnavailable,
+    ClusterAccessDenied,
+    /// The cluster holds other data or has no space, or another import took over.
+    ImportRefused,
+    /// The source of a migration cannot be read.
+    SourceUnavailable,
+    SourceDenied,
+    SourceChanged,
+    PromotionRefused,
+    /// A local file cannot be read or written.
+    LocalIoError,
+    Interrupted,
+    #[serde(other)]
+    Unknown,
+}
+
+impl FailureReason {
+    /// Returns whether the same command may succeed later without any other change.
+    pub fn is_transient(self) -> bool {
+        matches!(
+            self,
+            Self::StoreUnavailable | Self::ClusterUnavailable | Self::SourceUnavailable | Self::Interrupted
+        )
+    }
+
+    pub fn error(self, message: impl fmt::Display) -> TransferError {
+        TransferError::new(self, message)
+    }
+}
+
+impl fmt::Display for FailureReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_fit_in_a_termination_message() {
+        for text in ["\"", "\u{1}", "€"] {
+            let name = "n".repeat(253);
+            let backup = BackupInfo { name: name.clone(), schedule: Some(name), ..Default::default() };
+            let prune_error = Some(FailureReason::StoreUnavailable.error(text.repeat(5000)));
+            let outcome = Outcome::Succeeded(SaveResult { backup, pruned: None, prune_error });
+            assert!(serde_json::to_vec(&outcome).unwrap().len() < 4096);
+        }
+    }
+
+    #[test]
+    fn a_reason_from_a_newer_release_keeps_its_message() {
+        let outcome = serde_json::from_str(r#"{"failed":{"reason":"New","message":"text","more":1}}"#);
+        assert_eq!(outcome.ok(), Some(Outcome::<()>::Failed(FailureReason::Unknown.error("text"))));
+    }
+}
