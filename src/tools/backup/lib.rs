@@ -1,1 +1,36 @@
 //! Backups, change archives, restore and migration.
+//!
+//! `save` and `archive` write to a `store`, in the format of `layout`. `catalog` reads what a store holds, and
+//! `retention` and `restore` plan from that with pure functions. [`feed`] watches a cluster's revisions, and [`load`]
+//! imports them into a standby cluster, for both restore and [`migrate`].
+
+mod archive;
+mod catalog;
+mod download;
+pub mod feed;
+mod inspect;
+mod layout;
+pub mod load;
+mod member;
+pub mod migrate;
+mod pipe;
+mod restore;
+mod retention;
+mod save;
+mod store;
+
+pub use archive::{ArchiveEvent, Archiver, Monitor};
+pub use inspect::{ListedBackup, ListedWindow, Listing, Verification, fetch, list, verify};
+pub use restore::plan::Target;
+pub use restore::{RestoreOptions, RestoreSource, Selection, restore};
+pub use retention::{Retention, prune};
+pub use save::{SaveOptions, save};
+pub use store::{Store, StoreConfig};
+
+/// Receives the name of the current stage, the work done in it, and its total.
+pub type Progress = std::sync::Arc<dyn Fn(&'static str, u64, u64) + Send + Sync>;
+
+type Result<T, E = kvorum_core::transfer::TransferError> = std::result::Result<T, E>;
+
+#[cfg(test)]
+mod tests;

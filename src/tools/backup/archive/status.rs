@@ -1,0 +1,121 @@
+//! The state that an archiver's loops share with each other and with its status endpoint.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use kvorum_core::transfer::{ArchiveStatus, BackupInfo, TransferError, Window};
+use tokio::sync::watch;
+
+use crate::Result;
+use crate::layout::SegmentName;
+
+pub enum ArchiveEvent<'a> {
+    Started { chain: &'a str, revision: i64 },
+    ChainEnded { chain: &'a str, cause: &'a str },
+    BaseSaved(&'a BackupInfo),
+    Failing(&'a TransferError),
+    Recovered,
+}
+
+/// The loops fail independently. The status shows the first error in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Activity {
+    Upload,
+    Capture,
+    Base,
+}
+
+#[derive(Default)]
+struct State {
+    chain: String,
+    uploaded: Option<SegmentName>,
+    window: Option<Window>,
+    /// Uploads extend the window.
+    is_open: bool,
+    errors: BTreeMap<Activity, TransferError>,
+}
+
+impl State {
+    fn window(&self) -> Option<Window> {
+        match self.uploaded.filter(|_| self.is_open) {
+            Some(end) if end.time > self.window?.end_time => {
+                Some(Window { end_revision: end.last, end_time: end.time, ..self.window? })
+            }
+            _ => self.window,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Monitor {
+    state: watch::Sender<State>,
+    log: fn(ArchiveEvent<'_>),
+}
+
+impl Monitor {
+    pub fn new(log: fn(ArchiveEvent<'_>)) -> Self {
+        Self { state: watch::Sender::default(), log }
+    }
+
+    pub fn status(&self) -> ArchiveStatus {
+        let state = self.state.borrow();
+        ArchiveStatus {
+            window: state.window(),
+            chain: state.chain.clone(),
+            error: state.errors.values().next().cloned(),
+        }
+    }
+
+    pub(super) fn log(&self, event: ArchiveEvent<'_>) {
+        (self.log)(event);
+    }
+
+    pub(super) fn start_chain(&self, chain: &str, revision: i64) {
+        self.state.send_modify(|state| {
+            *state = State { chain: chain.to_owned(), window: state.window(), ..State::default() };
+        });
+        self.log(ArchiveEvent::Started { chain, revision });
+    }
+
+    pub(super) fn set_window(&self, window: Option<Window>) {
+        self.state.send_modify(|state| (state.window, state.is_open) = (window, false));
+    }
+
+    pub(super) fn set_open_window(&self, window: Window) {
+        self.state.send_modify(|state| (state.window, state.is_open) = (Some(window), true));
+    }
+
+    pub(super) fn set_uploaded(&self, segment: SegmentName) {
+        self.state.send_modify(|state| state.uploaded = Some(segment));
+    }
+
+    pub(super) async fn wait_for_upload(&self, revision: i64, time: Timestamp) {
+        let is_reached =
+            |state: &State| state.uploaded.is_some_and(|end| end.last >= revision && end.time >= time);
+        // This cannot fail while `self` holds the sender.
+        let _ = self.state.subscribe().wait_for(is_reached).await;
+    }
+
+    pub(super) fn is_upload_awaited(&self) -> bool {
+        self.state.receiver_count() > 0
+    }
+
+    /// Sets or clears an activity's error, and returns its output.
+    pub(super) fn record<T>(&self, activity: Activity, result: Result<T>) -> Option<T> {
+        self.set_error(activity, result.as_ref().err().cloned());
+        result.ok()
+    }
+
+    /// Logs only changes, so that an outage does not flood the log.
+    pub(super) fn set_error(&self, activity: Activity, error: Option<TransferError>) {
+        self.state.send_modify(|state| {
+            let previous = state.errors.remove(&activity).map(|error| error.reason);
+            match &error {
+                Some(error) if previous != Some(error.reason) => self.log(ArchiveEvent::Failing(error)),
+                None if previous.is_some() && state.errors.is_empty() => self.log(ArchiveEvent::Recovered),
+                _ => {}
+            }
+            state.errors.extend(error.map(|error| (activity, error)));
+        });
+    }
+}

@@ -1,0 +1,83 @@
+//! Uploads segments in order from a bounded queue.
+//!
+//! While the store is down, the queue fills and the archiver stops reading its watch. The cluster's history then
+//! holds the backlog.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+
+use super::status::Activity;
+use super::{Archiver, RETRY_DELAY};
+use crate::layout::SegmentName;
+
+const QUEUE_BYTES: usize = 16 << 20;
+/// The least that a segment counts for, which limits their number.
+const ENTRY_BYTES_MIN: usize = 4096;
+/// A listing that runs during a replacement could miss a single heartbeat.
+const HEARTBEATS_KEPT: usize = 2;
+const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Entry = (SegmentName, Bytes, OwnedSemaphorePermit);
+
+pub(super) struct Queue {
+    entries: mpsc::UnboundedSender<Entry>,
+    space: Arc<Semaphore>,
+}
+
+pub(super) fn queue() -> (Queue, mpsc::UnboundedReceiver<Entry>) {
+    let (entries, receiver) = mpsc::unbounded_channel();
+    (Queue { entries, space: Arc::new(Semaphore::new(QUEUE_BYTES)) }, receiver)
+}
+
+impl Queue {
+    pub(super) async fn push(&self, name: SegmentName, bytes: Bytes) {
+        let size = bytes.len().clamp(ENTRY_BYTES_MIN, QUEUE_BYTES) as u32;
+        let space = Arc::clone(&self.space).acquire_many_owned(size).await.expect("it is never closed");
+        self.entries.send((name, bytes, space)).expect("the uploader outlives the queue");
+    }
+}
+
+/// Returns once the queue is dropped and everything in it is stored.
+pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::UnboundedReceiver<Entry>) {
+    let Archiver { store, monitor, .. } = archiver;
+    let mut heartbeats = VecDeque::new();
+    while let Some((name, bytes, _space)) = entries.recv().await {
+        if name.is_heartbeat() && !entries.is_empty() {
+            continue;
+        }
+        let path = name.path(chain);
+        while monitor.record(Activity::Upload, store.put(&path, bytes.clone()).await).is_none() {
+            sleep(RETRY_DELAY).await;
+        }
+        monitor.set_uploaded(name);
+        heartbeats.extend(name.is_heartbeat().then_some(path));
+        if heartbeats.len() > HEARTBEATS_KEPT {
+            // If this fails, retention deletes the heartbeat later.
+            let _ = timeout(DELETE_TIMEOUT, store.delete(heartbeats.pop_front())).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn the_queue_is_bounded_in_bytes() {
+        let (queue, mut entries) = queue();
+        let name = SegmentName { after: 1, last: 2, time: jiff::Timestamp::UNIX_EPOCH };
+        let fits = |size| queue.push(name, vec![0; size].into()).now_or_never().is_some();
+        assert!(fits(2 * QUEUE_BYTES), "an oversized revision must not block forever");
+        let uploading = entries.try_recv().unwrap();
+        assert!(!fits(1));
+        drop(uploading);
+        assert!(fits(QUEUE_BYTES / 2) && fits(QUEUE_BYTES / 2) && !fits(1));
+    }
+}

@@ -1,0 +1,187 @@
+//! The names and JSON documents in a store. docs/backup-format.md describes them.
+//!
+//! ```text
+//! backups/NAME/OWNER-RANDOM.db.zst     a snapshot; each attempt has its own object
+//! backups/NAME/manifest.json           written last, and makes the backup exist
+//! archive/CHAIN/chain.json             written first
+//! archive/CHAIN/AFTER-LAST-TIME.zst    a segment
+//! ```
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, check_name};
+use ring::digest::{SHA256, digest};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::Result;
+
+pub(crate) const BACKUPS: &str = "backups";
+pub(crate) const ARCHIVE: &str = "archive";
+pub(crate) const MANIFEST_FILE: &str = "manifest.json";
+pub(crate) const CHAIN_FILE: &str = "chain.json";
+const SNAPSHOT_SUFFIX: &str = ".db.zst";
+const FORMAT_VERSION: u64 = 1;
+
+/// One linear history. Disaster recovery keeps the cluster ID but may reuse revisions, so the epoch is part of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Timeline {
+    pub cluster_id: String,
+    pub epoch: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Manifest {
+    #[serde(flatten)]
+    pub info: BackupInfo,
+    /// etcd does not report a snapshot's revision. It is between this and `info.revision`.
+    pub min_revision: i64,
+    /// The file name of the snapshot.
+    pub snapshot: String,
+    /// Identifies retries of one request.
+    pub request_id: String,
+}
+
+impl Manifest {
+    pub(crate) fn path(name: &str) -> String {
+        format!("{BACKUPS}/{name}/{MANIFEST_FILE}")
+    }
+
+    pub(crate) fn snapshot_path(&self) -> String {
+        format!("{BACKUPS}/{}/{}", self.info.name, self.snapshot)
+    }
+
+    /// Refuses a manifest that points outside its directory, because retention deletes what it names.
+    pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Manifest> {
+        let path = Self::path(name);
+        let manifest: Manifest = decode(&path, bytes)?;
+        if manifest.info.name != name || check_name(&manifest.snapshot).is_err() {
+            return Err(Reason::BackupCorrupt.error(format!(
+                "{path} describes {:?}; a backup's directory must keep its name",
+                manifest.snapshot_path()
+            )));
+        }
+        Ok(manifest)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ChainHeader {
+    pub schedule: String,
+    #[serde(flatten)]
+    pub timeline: Timeline,
+    pub start_time: Timestamp,
+}
+
+impl ChainHeader {
+    pub(crate) fn path(chain: &str) -> String {
+        format!("{ARCHIVE}/{chain}/{CHAIN_FILE}")
+    }
+}
+
+/// A segment holds the revisions `after + 1` to `last`. Its writer had received no later one at `time`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SegmentName {
+    pub after: i64,
+    pub last: i64,
+    pub time: Timestamp,
+}
+
+impl SegmentName {
+    /// A heartbeat has no revisions, and only extends the window.
+    pub(crate) fn is_heartbeat(&self) -> bool {
+        self.after == self.last
+    }
+
+    pub(crate) fn path(&self, chain: &str) -> String {
+        format!("{ARCHIVE}/{chain}/{}", self.file())
+    }
+
+    fn file(&self) -> String {
+        format!("{:019}-{:019}-{}.zst", self.after, self.last, self.time.as_microsecond())
+    }
+
+    pub(crate) fn parse(file: &str) -> Option<SegmentName> {
+        let mut numbers = file.strip_suffix(".zst")?.split('-').map(|number| number.parse().ok());
+        let (after, last) = (numbers.next()??, numbers.next()??);
+        let name = SegmentName { after, last, time: Timestamp::from_microsecond(numbers.next()??).ok()? };
+        (after <= last && name.file() == file).then_some(name)
+    }
+}
+
+/// Returns a unique name that sorts by time.
+pub(crate) fn generate_name() -> String {
+    format!("{}-{:08x}", Timestamp::now().strftime("%Y%m%d-%H%M%S"), rand::random::<u32>())
+}
+
+/// Returns a unique file name that shows its schedule, so that retention can clean up after a crash.
+pub(crate) fn generate_snapshot_file(schedule: Option<&str>) -> String {
+    let owner = schedule.map_or("manual".to_owned(), owner_tag);
+    format!("{owner}-{:016x}{SNAPSHOT_SUFFIX}", rand::random::<u64>())
+}
+
+pub(crate) fn is_snapshot_of(file: &str, schedule: &str) -> bool {
+    let parts = file.strip_suffix(SNAPSHOT_SUFFIX).and_then(|stem| stem.split_once('-'));
+    parts.is_some_and(|(owner, random)| {
+        owner == owner_tag(schedule) && u64::from_str_radix(random, 16).is_ok()
+    })
+}
+
+fn owner_tag(schedule: &str) -> String {
+    hex(&digest(&SHA256, schedule.as_bytes()).as_ref()[..8])
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Versioned<T> {
+    format_version: u64,
+    #[serde(flatten)]
+    body: T,
+}
+
+pub(crate) fn encode(body: &impl Serialize) -> Bytes {
+    let document = Versioned { format_version: FORMAT_VERSION, body };
+    serde_json::to_vec_pretty(&document).expect("the document is a struct").into()
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T> {
+    let invalid = |error| Reason::BackupCorrupt.error(format!("{path} is not valid: {error}"));
+    let Versioned { format_version, body } = serde_json::from_slice(bytes).map_err(invalid)?;
+    if format_version != FORMAT_VERSION {
+        return Err(Reason::UnsupportedVersion.error(format!(
+            "{path} has format version {format_version}, but this release reads {FORMAT_VERSION}; upgrade kvorumctl"
+        )));
+    }
+    serde_json::from_value(body).map_err(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_1_stays_readable() {
+        let text = r#"{"formatVersion":1,"name":"a","schedule":"s","clusterId":"c1","epoch":"0","revision":7,
+            "time":"2026-01-02T03:04:05Z","sizeBytes":1,"snapshotBytes":2,"sha256":"ab","minRevision":7,
+            "snapshot":"043a718774c572bd-00000000000000ff.db.zst","requestId":"r","addedLater":true}"#;
+        let manifest = Manifest::decode("a", text.as_bytes()).unwrap();
+        assert!(is_snapshot_of(&manifest.snapshot, "s") && !is_snapshot_of(&manifest.snapshot, "t"));
+        assert_eq!(Manifest::decode("a", &encode(&manifest)), Ok(manifest));
+        let chain = br#"{"formatVersion":1,"schedule":"s","clusterId":"c1","epoch":"0","startTime":"2026-01-02T03:04:05Z"}"#;
+        assert_eq!(decode::<ChainHeader>("", chain).unwrap().timeline.cluster_id, "c1");
+        assert_eq!(SegmentName::parse("0000000000000000007-0000000000000000009-5.zst").unwrap().last, 9);
+        assert_eq!(SegmentName::parse("7-9-5.zst"), None);
+
+        let reason = |name, text: &str| Manifest::decode(name, text.as_bytes()).unwrap_err().reason;
+        assert_eq!(reason("copy", text), Reason::BackupCorrupt);
+        assert_eq!(reason("a", &text.replace("043a", "../b/")), Reason::BackupCorrupt);
+        assert_eq!(reason("a", r#"{"formatVersion":2}"#), Reason::UnsupportedVersion);
+    }
+}

@@ -1,0 +1,183 @@
+//! Restores a backup, a point in time or any etcd snapshot into a standby cluster.
+//!
+//! The cluster serves clients only after the last step, its promotion. A failed restore can simply be run again.
+
+pub(crate) mod plan;
+mod replay;
+mod snapshot_file;
+
+use std::path::PathBuf;
+
+use kvorum_client::Client;
+use kvorum_core::transfer::{FailureReason as Reason, RestoreResult};
+use kvorum_snapshot::{Checksum, FileError, Summary};
+use ring::digest::{SHA256, digest};
+
+use plan::Target;
+use replay::Replay;
+use snapshot_file::SnapshotFile;
+
+use crate::archive::segment;
+use crate::catalog::Catalog;
+use crate::layout::hex;
+use crate::load::{self, Import, LoadError, Promotion};
+use crate::{Progress, Result, Store, StoreConfig};
+
+pub struct RestoreOptions {
+    pub source: RestoreSource,
+    /// Added to the highest known revision. Zero keeps the revision and the history.
+    pub bump: i64,
+    pub scratch_dir: PathBuf,
+}
+
+pub enum RestoreSource {
+    Backups {
+        store: StoreConfig,
+        selection: Selection,
+    },
+    /// An object in a store, or else a local file.
+    Snapshot {
+        store: Option<StoreConfig>,
+        path: String,
+        checksum: Checksum,
+    },
+}
+
+pub struct Selection {
+    pub backup: Option<String>,
+    pub schedule: Option<String>,
+    pub target: Target,
+}
+
+impl RestoreSource {
+    fn describe(&self) -> String {
+        match self {
+            Self::Snapshot { store: None, path, .. } => path.clone(),
+            Self::Snapshot { store: Some(store), path, .. } => format!("{path} in {}", store.url),
+            Self::Backups { store, selection: Selection { backup, schedule, target } } => {
+                let parts = [
+                    Some(store.url.to_string()),
+                    schedule.as_ref().map(|name| format!("schedule {name}")),
+                    backup.as_ref().map(|name| format!("backup {name}")),
+                    (*target != Target::Latest).then(|| target.to_string()),
+                ];
+                parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+            }
+        }
+    }
+
+    /// Lets a rerun recognize its own restore. It is a hash because the cluster shows it without authentication.
+    fn id(&self) -> String {
+        format!("restore-{}", hex(&digest(&SHA256, self.describe().as_bytes()).as_ref()[..8]))
+    }
+}
+
+pub async fn restore(
+    client: &Client,
+    options: &RestoreOptions,
+    progress: &Progress,
+) -> Result<RestoreResult> {
+    let restore = Restore { client, options, progress };
+    match load::check_importable(client).await {
+        Err(LoadError::Promoted) => return restore.confirm_earlier_run().await,
+        status => status?,
+    };
+    match &options.source {
+        RestoreSource::Backups { store, selection } => restore.import_backup(&store.open()?, selection).await,
+        RestoreSource::Snapshot { store, path, checksum } => {
+            restore.import_snapshot(store.as_ref(), path, *checksum).await
+        }
+    }
+}
+
+struct Restore<'a> {
+    client: &'a Client,
+    options: &'a RestoreOptions,
+    progress: &'a Progress,
+}
+
+impl Restore<'_> {
+    async fn confirm_earlier_run(&self) -> Result<RestoreResult> {
+        let status = load::status(self.client).await?;
+        if status.source != self.options.source.id() {
+            return Err(Reason::ImportRefused.error(
+                "the cluster already holds data from another source or target; restore into a new cluster",
+            ));
+        }
+        Ok(RestoreResult {
+            source: self.options.source.describe(),
+            restored_revision: status.revision,
+            revision: status.header.unwrap_or_default().revision,
+            time: None,
+            already_restored: true,
+        })
+    }
+
+    async fn import_backup(&self, store: &Store, selection: &Selection) -> Result<RestoreResult> {
+        let catalog = Catalog::load(store).await?;
+        // Clients may have seen any revision in the store, including those after the target.
+        let highest = catalog.highest_revision();
+        let Selection { backup, schedule, target } = selection;
+        let plan = plan::choose(&catalog.restrict_to(schedule.as_deref()), backup.as_deref(), *target)?;
+        let base = &plan.base.info;
+        let file =
+            SnapshotFile::from_backup(store, &plan.base, &self.options.scratch_dir, self.progress).await?;
+        // The download has verified the checksum.
+        let (import, summary) = self.load(file, &base.name, Checksum::Ignore).await?;
+        let mut replay = Replay::starting_at(summary.revision, Some(base.time));
+        let segments = segment::read_all(store, &plan.chain, &plan.segments, self.progress);
+        replay.run(&import, segments, *target, self.options.bump > 0).await?;
+        self.promote(&import, summary, &replay, highest, &base.name).await
+    }
+
+    async fn import_snapshot(
+        &self,
+        store: Option<&StoreConfig>,
+        path: &str,
+        checksum: Checksum,
+    ) -> Result<RestoreResult> {
+        let scratch = &self.options.scratch_dir;
+        let file = match store {
+            Some(store) => SnapshotFile::from_object(&store.open()?, path, scratch, self.progress).await?,
+            None => SnapshotFile::from_file(path, scratch, self.progress).await?,
+        };
+        let (import, summary) = self.load(file, path, checksum).await?;
+        let replay = Replay::starting_at(summary.revision, None);
+        self.promote(&import, summary, &replay, 0, path).await
+    }
+
+    async fn load(&self, file: SnapshotFile, name: &str, checksum: Checksum) -> Result<(Import, Summary)> {
+        let (source, path, progress) = (self.options.source.id(), file.path(), self.progress.clone());
+        let snapshot = load::Snapshot { source: &source, path: &path, checksum, allow_reads: false };
+        match Import::load(self.client, snapshot, move |done, total| progress("Loading", done, total)).await {
+            Err(LoadError::Snapshot(error)) => {
+                Err(LoadError::Snapshot(FileError { path: name.into(), ..error }).into())
+            }
+            result => Ok(result?),
+        }
+    }
+
+    async fn promote(
+        &self,
+        import: &Import,
+        base: Summary,
+        replay: &Replay,
+        highest: i64,
+        source: &str,
+    ) -> Result<RestoreResult> {
+        let bump = self.options.bump;
+        let promotion = Promotion {
+            revision: replay.revision,
+            leases: base.leases.into_iter().chain(replay.leases()).collect(),
+            auth: base.auth,
+            bump_to: (bump > 0).then(|| highest.max(replay.revision).saturating_add(bump)),
+        };
+        Ok(RestoreResult {
+            source: source.to_owned(),
+            restored_revision: replay.revision,
+            revision: import.promote(promotion).await?,
+            time: replay.time,
+            already_restored: false,
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! Replays archived revisions onto a loaded base backup.
+
+use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
+
+use futures::{Stream, TryStreamExt};
+use jiff::Timestamp;
+use prost::Message;
+
+use super::plan::Target;
+use crate::Result;
+use crate::archive::segment::{Record, Segment};
+use crate::feed::Change;
+use crate::load::Import;
+
+/// Small segments are combined, because each request waits for a Raft commit.
+const BATCH_BYTES: usize = 1 << 20;
+const BYTES_PER_COMPACTION: usize = 16 << 20;
+
+/// The point that a restore has reached.
+#[derive(Default)]
+pub(super) struct Replay {
+    pub revision: i64,
+    pub time: Option<Timestamp>,
+    /// The lease and TTL of each replayed key that still has one. The archive records no revocations, so this
+    /// keeps a restore from creating every lease that ever existed.
+    leased_keys: HashMap<Vec<u8>, (i64, i64)>,
+}
+
+impl Replay {
+    pub(super) fn starting_at(revision: i64, time: Option<Timestamp>) -> Self {
+        Self { revision, time, ..Self::default() }
+    }
+
+    /// With `compact`, drops history on the way, because a long archive can exceed the cluster's quota.
+    pub(super) async fn run(
+        &mut self,
+        import: &Import,
+        segments: impl Stream<Item = Result<Segment>>,
+        target: Target,
+        compact: bool,
+    ) -> Result<()> {
+        let mut segments = pin!(segments);
+        let (mut batch, mut batch_bytes, mut history_bytes) = (Vec::new(), 0, 0);
+        while let Some(segment) = segments.try_next().await? {
+            batch_bytes += segment.encoded_len();
+            let records = segment.records.into_iter().take_while(|record| target.includes(record));
+            batch.extend(records.filter_map(|record| self.advance(record, &segment.lease_ttls)));
+            if batch_bytes >= BATCH_BYTES {
+                import.replay(&std::mem::take(&mut batch)).await?;
+                history_bytes += std::mem::take(&mut batch_bytes);
+            }
+            if compact && history_bytes >= BYTES_PER_COMPACTION {
+                import.compact(self.revision).await?;
+                history_bytes = 0;
+            }
+        }
+        Ok(import.replay(&batch).await?)
+    }
+
+    /// Returns `None` for a revision that the base or an overlapping segment had. The cluster refuses a gap.
+    fn advance(&mut self, record: Record, ttls: &BTreeMap<i64, i64>) -> Option<Change> {
+        if record.revision <= self.revision {
+            return None;
+        }
+        (self.revision, self.time) = (record.revision, Some(record.time()));
+        for pair in record.events.iter().filter_map(|event| event.kv.as_ref()) {
+            let previous = self.leased_keys.remove(&pair.key[..]).filter(|(lease, _)| *lease == pair.lease);
+            let archived = ttls.get(&pair.lease).filter(|ttl| **ttl > 0).map(|ttl| (pair.lease, *ttl));
+            self.leased_keys.extend(archived.or(previous).map(|lease| (pair.key.to_vec(), lease)));
+        }
+        Some(Change { revision: record.revision, events: record.events })
+    }
+
+    /// Returns lease IDs and TTLs. The cluster gives a default TTL to a lease that is missing here.
+    pub(super) fn leases(&self) -> impl Iterator<Item = (i64, i64)> {
+        self.leased_keys.values().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_proto::mvccpb::{Event, KeyValue};
+
+    use super::*;
+
+    #[test]
+    fn only_leases_with_keys_and_a_known_ttl_are_restored() {
+        let mut replay = Replay::starting_at(1, None);
+        let writes = [("in-base", 9, 5), ("a", 1, 30), ("a", 1, 0), ("b", 2, 40), ("b", 0, 0), ("c", 3, -1)];
+        for (revision, (key, lease, ttl)) in (1..).zip(writes) {
+            let kv = Some(KeyValue { key: key.into(), lease, ..Default::default() });
+            let record = Record { revision, received: 0, events: vec![Event { kv, ..Default::default() }] };
+            assert_eq!(replay.advance(record, &[(lease, ttl)].into()).is_some(), revision > 1);
+        }
+        assert_eq!(replay.leases().collect::<Vec<_>>(), [(1, 30)]);
+    }
+}

@@ -1,0 +1,323 @@
+//! Opens a store from flags and the providers' standard environment variables.
+
+use std::collections::BTreeMap;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_core::transfer::{FailureReason as Reason, Provider, StoreUrl, check_endpoint, check_name};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, RetryConfig};
+
+use super::{Store, describe};
+use crate::Result;
+
+pub struct StoreConfig {
+    pub url: StoreUrl,
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    pub account: Option<String>,
+    pub ca_file: Option<PathBuf>,
+    pub virtual_hosted: bool,
+    pub sse: Option<String>,
+    pub sse_kms_key_id: Option<String>,
+    /// Allows credentials from the platform, which may involve its metadata service.
+    pub workload_identity: bool,
+    /// How long a request may stall, and how long it is retried.
+    pub timeout: Duration,
+    pub environment: BTreeMap<String, String>,
+}
+
+impl StoreConfig {
+    /// Like [`Self::open`], but first creates a missing directory. Buckets are never created.
+    pub fn create(&self) -> Result<Store> {
+        if self.url.provider == Provider::File && self.validate().is_ok() {
+            create_directory(&self.directory()).map_err(|error| {
+                Reason::StoreUnavailable.error(format!("cannot create {}: {error}", self.url))
+            })?;
+        }
+        self.open()
+    }
+
+    /// Checks the settings. Sends no request.
+    pub fn open(&self) -> Result<Store> {
+        self.validate().map_err(|problem| Reason::InvalidArgument.error(problem))?;
+        self.check_credentials()?;
+        if self.url.provider == Provider::File && !self.directory().is_dir() {
+            return Err(
+                Reason::StoreNotFound.error(format!("{} is not a directory; correct the URL", self.url))
+            );
+        }
+        // This fails only if a provider is already installed.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let is_secret =
+            |name: &str| ["_KEY", "_SECRET", "_TOKEN", "_BASE64"].iter().any(|end| name.ends_with(end));
+        let secrets: Vec<_> =
+            self.variables().filter(|(name, _)| is_secret(name)).map(|(_, value)| value.to_owned()).collect();
+        let objects = self.build(self.client_options()?).map_err(|error| {
+            Reason::InvalidArgument.error(format!("cannot open {}: {}", self.url, describe(&error, &secrets)))
+        })?;
+        Ok(Store { url: self.url.clone(), objects, secrets })
+    }
+
+    fn directory(&self) -> PathBuf {
+        format!("/{}", self.url.prefix).into()
+    }
+
+    /// Returns the provider's non-empty variables. Values are trimmed, because Secrets often end with a newline.
+    fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        let variables = self.environment.iter().map(|(name, value)| (name.as_str(), value.trim()));
+        variables.filter(|(_, value)| !value.is_empty()).filter(|(name, _)| match self.url.provider {
+            Provider::S3 => name.starts_with("AWS_"),
+            Provider::Gcs => name.starts_with("GOOGLE_"),
+            Provider::Azure => name.starts_with("AZURE_"),
+            Provider::File => false,
+        })
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let provider = self.url.provider;
+        for (flag, is_set, applies) in [
+            ("store-endpoint", self.endpoint.is_some(), provider != Provider::File),
+            ("store-cacert", self.ca_file.is_some(), provider != Provider::File),
+            ("store-region", self.region.is_some(), provider == Provider::S3),
+            ("store-virtual-hosted", self.virtual_hosted, provider == Provider::S3),
+            ("sse", self.sse.is_some(), provider == Provider::S3),
+            ("store-account", self.account.is_some(), provider == Provider::Azure),
+        ] {
+            if is_set && !applies {
+                return Err(format!(
+                    "--{flag} does not apply to a {}:// store; remove it",
+                    provider.scheme()
+                ));
+            }
+        }
+        match (self.sse.as_deref(), &self.sse_kms_key_id) {
+            (None | Some("AES256"), None) | (Some("aws:kms" | "aws:kms:dsse"), _) => {}
+            (None | Some("AES256"), Some(_)) => return Err("--sse-kms-key-id needs --sse=aws:kms".to_owned()),
+            (Some(other), _) => return Err(format!("--sse={other}: use AES256, aws:kms or aws:kms:dsse")),
+        }
+        if self.timeout.is_zero() {
+            return Err("--store-timeout must be positive, such as 30s".to_owned());
+        }
+        let flags = [
+            ("--store-endpoint", &self.endpoint),
+            ("--store-region", &self.region),
+            ("--store-account", &self.account),
+        ];
+        let flags = flags.into_iter().filter_map(|(flag, value)| Some((flag, value.as_deref()?)));
+        flags.chain(self.variables()).try_for_each(|(name, value)| {
+            check_setting(name, value).map_err(|problem| format!("{name}: {problem}"))
+        })
+    }
+
+    /// Without this check, a misspelled variable would silently select the node's identity.
+    fn check_credentials(&self) -> Result<()> {
+        let choices: &[&[&str]] = match self.url.provider {
+            Provider::File => return Ok(()),
+            Provider::S3 => &[&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]],
+            Provider::Gcs => &[&["GOOGLE_SERVICE_ACCOUNT_KEY"], &["GOOGLE_APPLICATION_CREDENTIALS"]],
+            Provider::Azure => &[
+                &["AZURE_STORAGE_ACCOUNT_KEY"],
+                &["AZURE_STORAGE_SAS_TOKEN"],
+                &["AZURE_TENANT_ID", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET"],
+            ],
+        };
+        let is_set = |wanted: &&str| self.variables().any(|(name, _)| name == *wanted);
+        if self.workload_identity || choices.iter().any(|names| names.iter().all(is_set)) {
+            return Ok(());
+        }
+        let choices: Vec<_> = choices.iter().map(|names| names.join(" and ")).collect();
+        Err(Reason::StoreAccessDenied.error(format!(
+            "no credentials for {}; set {}, or use --store-workload-identity",
+            self.url,
+            choices.join(", or ")
+        )))
+    }
+
+    fn client_options(&self) -> Result<ClientOptions> {
+        let options = ClientOptions::new()
+            .with_allow_http(self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://")))
+            .with_timeout_disabled()
+            .with_read_timeout(self.timeout);
+        let Some(path) = &self.ca_file else { return Ok(options) };
+        let invalid = |problem: &dyn std::fmt::Display| {
+            Reason::InvalidArgument.error(format!("--store-cacert={}: {problem}", path.display()))
+        };
+        let pem = std::fs::read(path).map_err(|error| invalid(&error))?;
+        let certificates = Certificate::from_pem_bundle(&pem).map_err(|error| invalid(&error))?;
+        if certificates.is_empty() {
+            return Err(invalid(&"the file must contain a PEM certificate"));
+        }
+        Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
+    }
+
+    fn build(&self, options: ClientOptions) -> object_store::Result<Arc<dyn ObjectStore>> {
+        let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..Default::default() };
+        let retry = RetryConfig { backoff, max_retries: 1000, retry_timeout: self.timeout };
+        let bucket = &self.url.bucket;
+        let objects: Box<dyn ObjectStore> = match self.url.provider {
+            Provider::File => {
+                let directory = LocalFileSystem::new_with_prefix(self.directory())?;
+                return Ok(Arc::new(directory.with_fsync(true).with_automatic_cleanup(true)));
+            }
+            Provider::S3 => Box::new(self.s3(options).with_retry(retry).build()?),
+            Provider::Gcs => {
+                let builder = GoogleCloudStorageBuilder::new().with_client_options(options);
+                let flags = [("base_url", &self.endpoint)];
+                let builder = self.configure(builder, GoogleCloudStorageBuilder::with_config, &flags);
+                Box::new(builder.with_bucket_name(bucket).with_retry(retry).build()?)
+            }
+            Provider::Azure => {
+                let builder = MicrosoftAzureBuilder::new().with_client_options(options);
+                let flags = [("endpoint", &self.endpoint), ("account_name", &self.account)];
+                let builder = self.configure(builder, MicrosoftAzureBuilder::with_config, &flags);
+                Box::new(builder.with_container_name(bucket).with_retry(retry).build()?)
+            }
+        };
+        Ok(Arc::new(PrefixStore::new(objects, Path::parse(&self.url.prefix)?)))
+    }
+
+    fn s3(&self, options: ClientOptions) -> AmazonS3Builder {
+        let mut builder = AmazonS3Builder::new().with_client_options(options);
+        let mut endpoint = self.endpoint.clone();
+        if self.virtual_hosted {
+            builder = builder.with_config(AmazonS3ConfigKey::VirtualHostedStyleRequest, "true");
+            let bucket = format!("://{}.", self.url.bucket);
+            endpoint = endpoint.map(|url| url.trim_end_matches('/').replacen("://", &bucket, 1));
+        }
+        let flags = [
+            ("aws_endpoint_url_s3", &endpoint),
+            ("region", &self.region),
+            ("server_side_encryption", &self.sse),
+            ("sse_kms_key_id", &self.sse_kms_key_id),
+        ];
+        self.configure(builder, AmazonS3Builder::with_config, &flags).with_bucket_name(&self.url.bucket)
+    }
+
+    /// Applies the variables that the library knows, and then the flags.
+    fn configure<B, K: FromStr>(
+        &self,
+        builder: B,
+        set: fn(B, K, String) -> B,
+        flags: &[(&str, &Option<String>)],
+    ) -> B {
+        let flags = flags.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?)));
+        self.variables().chain(flags).fold(builder, |builder, (name, value)| {
+            match name.to_ascii_lowercase().parse() {
+                Ok(key) => set(builder, key, value.to_owned()),
+                Err(_) => builder,
+            }
+        })
+    }
+}
+
+/// The library panics on text that is not valid in a URL or a header.
+fn check_setting(name: &str, value: &str) -> Result<(), String> {
+    match name {
+        "--store-endpoint" | "AWS_ENDPOINT" | "AWS_ENDPOINT_URL" | "AWS_ENDPOINT_URL_S3" => {
+            check_endpoint(value)
+        }
+        "--store-region" | "AWS_REGION" | "AWS_DEFAULT_REGION" => check_name(value),
+        "--store-account" | "AZURE_STORAGE_ACCOUNT_NAME" => check_name(value),
+        "GOOGLE_SERVICE_ACCOUNT_KEY" => Ok(()),
+        _ if value.contains(char::is_control) => Err("the value must be a single line".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// Creates a directory and its parents durably. Other users get no access, because backups contain secrets.
+fn create_directory(path: &std::path::Path) -> std::io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
+    create_directory(parent)?;
+    DirBuilder::new().recursive(true).mode(0o770).create(path)?;
+    std::fs::File::open(parent)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(url: &str, variables: &[(&str, &str)]) -> StoreConfig {
+        StoreConfig {
+            url: url.parse().unwrap(),
+            endpoint: Some("http://localhost:1/".to_owned()),
+            region: None,
+            account: None,
+            ca_file: None,
+            virtual_hosted: false,
+            sse: None,
+            sse_kms_key_id: None,
+            workload_identity: false,
+            timeout: Duration::from_secs(1),
+            environment: variables
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn the_platform_identity_is_opt_in() {
+        for url in ["s3://b", "gs://b", "az://b"] {
+            let config = config(url, &[("AWS_ACCESS_KEY_ID", "id"), ("AZURE_STORAGE_ACCOUNT_KEY", "\n")]);
+            assert_eq!(config.check_credentials().unwrap_err().reason, Reason::StoreAccessDenied);
+            assert_eq!(StoreConfig { workload_identity: true, ..config }.check_credentials(), Ok(()));
+        }
+    }
+
+    #[test]
+    fn flags_override_variables() {
+        let config = StoreConfig {
+            region: Some("flag".to_owned()),
+            virtual_hosted: true,
+            sse: Some("aws:kms".to_owned()),
+            sse_kms_key_id: Some("key".to_owned()),
+            ..config(
+                "s3://b",
+                &[("AWS_REGION", "variable"), ("AWS_BUCKET", "other"), ("AWS_ROLE_ARN", "role\n")],
+            )
+        };
+        let builder = config.s3(ClientOptions::new());
+        let values = [
+            "region",
+            "bucket",
+            "role_arn",
+            "aws_endpoint_url_s3",
+            "server_side_encryption",
+            "sse_kms_key_id",
+        ]
+        .map(|key| builder.get_config_value(&key.parse().unwrap()).unwrap());
+        assert_eq!(values, ["flag", "b", "role", "http://b.localhost:1", "aws:kms", "key"]);
+    }
+
+    #[test]
+    fn invalid_settings_are_named() {
+        let text = |text: &str| Some(text.to_owned());
+        for (config, expected) in [
+            (StoreConfig { sse: text("AES256"), ..config("gs://b", &[]) }, "--sse does not apply"),
+            (StoreConfig { sse: text("yes"), ..config("s3://b", &[]) }, "--sse=yes"),
+            (StoreConfig { sse_kms_key_id: text("key"), ..config("s3://b", &[]) }, "--sse-kms-key-id"),
+            (StoreConfig { region: text("eu west"), ..config("s3://b", &[]) }, "--store-region"),
+            (config("s3://b", &[("AWS_SESSION_TOKEN", "a\nb")]), "AWS_SESSION_TOKEN"),
+        ] {
+            assert!(config.validate().unwrap_err().starts_with(expected), "{expected}");
+        }
+    }
+
+    #[test]
+    fn errors_omit_secrets() {
+        let config = config("s3://b", &[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "hunter2")]);
+        let cause = object_store::Error::Generic { store: "S3", source: "403 Forbidden: hunter2".into() };
+        let error = config.open().unwrap().error("list", "backups", &cause);
+        assert!(error.message.ends_with("403 Forbidden: <redacted>"), "{error}");
+    }
+}
