@@ -5,6 +5,7 @@
 
 mod alarm;
 mod auth;
+mod backup;
 mod bench;
 mod check;
 mod child;
@@ -20,6 +21,7 @@ mod interrupt;
 mod kv;
 mod lease;
 mod member;
+mod migrate;
 mod mirror;
 mod print;
 mod recover;
@@ -28,6 +30,7 @@ mod session;
 mod snapshot;
 mod terminal;
 mod text;
+mod transfer;
 mod txn;
 mod watch;
 

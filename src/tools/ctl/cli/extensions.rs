@@ -5,7 +5,7 @@ use super::{Command, command, group, online};
 use crate::{bench, discovery, recover};
 
 pub(super) fn all() -> Vec<Command> {
-    vec![recover(), discovery(), bench()]
+    vec![super::backup::command(), super::migrate::command(), recover(), discovery(), bench()]
 }
 
 fn recover() -> Command {

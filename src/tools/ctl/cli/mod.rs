@@ -3,10 +3,12 @@
 //! etcdctl accepts a command's flags before its name, as in `--limit=1 get a`, and clap does not. So [`resolve`]
 //! first takes the command names out of the line. clap then parses the rest with all flags that apply.
 
+mod backup;
 mod commands;
 mod completion;
 mod extensions;
 mod flags;
+mod migrate;
 
 use clap::Arg;
 
@@ -69,8 +71,9 @@ impl Command {
     /// Finds a subcommand by its name or by an unambiguous prefix.
     fn position_of(&self, word: &[u8]) -> Option<usize> {
         let names = || self.subcommands.iter().map(|command| command.name.as_bytes());
-        // etcdctl has no `hashkv`, so `h` is short for `help`.
-        let exact = names().position(|name| name == word || (name == b"help" && word == b"h"));
+        // These abbreviations are older than `hashkv` and `backup`.
+        let is_alias = |name: &[u8]| matches!((word, name), (b"h", b"help") | (b"b", b"bench"));
+        let exact = names().position(|name| name == word || is_alias(name));
         let is_unique = names().filter(|name| name.starts_with(word)).count() == 1;
         exact.or_else(|| names().position(|name| is_unique && name.starts_with(word)))
     }

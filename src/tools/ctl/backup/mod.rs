@@ -1,0 +1,138 @@
+//! `kvorumctl backup`: the command line of the `kvorum-backup` crate.
+
+mod options;
+mod output;
+
+use kvorum_backup::{Archiver, Monitor, SaveOptions};
+use kvorum_client::Client;
+use kvorum_core::transfer::{SaveResult, TransferError};
+use serde::Serialize;
+
+use crate::fail::{Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::print::Format;
+use crate::{Session, print, transfer};
+use output::progress;
+
+pub(super) async fn save(session: Session) -> Result<(), Failure> {
+    run(session, 0, output::saved, async |session| {
+        let (client, flags) = (client(session)?, &session.flags);
+        let retention = options::retention(flags)?;
+        let request = SaveOptions {
+            name: options::name(flags, "name")?,
+            schedule: options::name(flags, "schedule")?,
+            request_id: options::name(flags, "id")?,
+        };
+        let store = options::store(flags)?.create()?;
+        let backup = kvorum_backup::save(&client, &store, request, &progress()).await?;
+        let mut result = SaveResult { backup, ..Default::default() };
+        if let Some(retention) = retention {
+            match kvorum_backup::prune(&store, &retention, false).await {
+                Ok((pruned, _)) => result.pruned = Some(pruned),
+                Err(error) => result.prune_error = Some(error),
+            }
+        }
+        Ok(result)
+    })
+    .await
+}
+
+pub(super) async fn list(session: Session) -> Result<(), Failure> {
+    run(session, 0, output::listing, async |session| {
+        session.printer()?;
+        let schedule = options::name(&session.flags, "schedule")?;
+        kvorum_backup::list(&options::store(&session.flags)?.open()?, schedule.as_deref()).await
+    })
+    .await
+}
+
+pub(super) async fn verify(session: Session) -> Result<(), Failure> {
+    run(session, 1, output::verified, async |session| {
+        session.printer()?;
+        let selection = options::selection(&session.flags, options::name_arg(&session.flags))?;
+        kvorum_backup::verify(&options::store(&session.flags)?.open()?, &selection, &progress()).await
+    })
+    .await
+}
+
+pub(super) async fn fetch(session: Session) -> Result<(), Failure> {
+    run(session, 1, output::fetched, async |session| {
+        session.printer()?;
+        let flags = &session.flags;
+        let (name, schedule) = (options::name_arg(flags), options::name(flags, "schedule")?);
+        let (path, store) = (options::required(flags, "output")?, options::store(flags)?.open()?);
+        kvorum_backup::fetch(&store, name.as_deref(), schedule.as_deref(), path.as_ref(), &progress()).await
+    })
+    .await
+}
+
+pub(super) async fn prune(session: Session) -> Result<(), Failure> {
+    let dry_run = session.flags.bool("dry-run");
+    let work = async |session: &mut Session| {
+        session.printer()?;
+        let retention = options::retention(&session.flags)?;
+        let retention =
+            retention.ok_or_else(|| options::invalid("set --keep-last, --keep-within or both"))?;
+        let (result, names) =
+            kvorum_backup::prune(&options::store(&session.flags)?.open()?, &retention, dry_run).await?;
+        Ok(output::Pruned { result, names, dry_run })
+    };
+    run(session, 0, output::pruned, work).await
+}
+
+pub(super) async fn restore(session: Session) -> Result<(), Failure> {
+    run(session, 0, output::restored, async |session| {
+        let client = client(session)?;
+        kvorum_backup::restore(&client, &options::restore(&session.flags)?, &progress()).await
+    })
+    .await
+}
+
+/// A signal is the normal way to end this command.
+pub(super) async fn archive(mut session: Session) -> Result<(), Failure> {
+    let mut interrupt = Interrupt::catch()?;
+    let work = async {
+        let (client, flags) = (client(&mut session)?, &session.flags);
+        options::check_args(flags, 0)?;
+        let monitor = Monitor::new(output::log_archive_event);
+        let archiver = Archiver {
+            client,
+            schedule: options::required_schedule(flags)?,
+            flush_interval: options::flush_interval(flags)?,
+            store: options::store(flags)?.create()?,
+            monitor: monitor.clone(),
+        };
+        transfer::serve_status(flags.text("status-listen"), move || monitor.status()).await?;
+        archiver.run(interrupt.wait()).await?;
+        Ok(archiver.monitor.status())
+    };
+    let result = work.await;
+    transfer::report(session.given("result-file"), result).map(drop)
+}
+
+/// Also applies the `ETCDCTL_` variables. Commands without a client call [`Session::printer`] for that.
+fn client(session: &mut Session) -> Result<Client, Failure> {
+    Ok(session.open()?.0)
+}
+
+/// Runs a command and prints its result as JSON or with `describe`.
+async fn run<T: Serialize>(
+    mut session: Session,
+    args_max: usize,
+    describe: fn(&T) -> String,
+    work: impl AsyncFnOnce(&mut Session) -> Result<T, TransferError>,
+) -> Result<(), Failure> {
+    if matches!(session.flags.text("write-out").parse(), Ok(Format::Fields | Format::Protobuf)) {
+        return Err(Failure::new(Exit::BadFeature, "unsupported output format; use simple, table or json"));
+    }
+    let result_file = session.given("result-file").to_owned();
+    let work = async {
+        options::check_args(&session.flags, args_max)?;
+        work(&mut session).await
+    };
+    let result = transfer::run(&result_file, work).await?;
+    match session.flags.text("write-out").parse() {
+        Ok(Format::Json) => print(serde_json::to_string(&result).map_err(Failure::failed)? + "\n"),
+        _ => print(describe(&result)),
+    }
+}

@@ -1,0 +1,175 @@
+//! Validates the flags of the `backup` commands.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use kvorum_backup::{RestoreOptions, RestoreSource, Retention, Selection, StoreConfig, Target};
+use kvorum_core::transfer::{FailureReason, TransferError, check_name, check_object_path};
+use kvorum_snapshot::Checksum;
+
+use crate::cli::Flags;
+use crate::text::lossy;
+
+type Result<T> = std::result::Result<T, TransferError>;
+
+/// Leaves three quarters of the revisions for later use.
+const BUMP_MAX: i64 = 1 << 61;
+
+pub(super) fn invalid(message: impl std::fmt::Display) -> TransferError {
+    FailureReason::InvalidArgument.error(message)
+}
+
+fn out_of_range(flags: &Flags, flag: &str, advice: &str) -> TransferError {
+    invalid(format!("--{flag}={}: use {advice}", flags.display(flag)))
+}
+
+pub(super) fn required<'a>(flags: &'a Flags, flag: &str) -> Result<&'a str> {
+    flags.non_empty(flag).ok_or_else(|| invalid(format!("--{flag} is required")))
+}
+
+pub(super) fn store(flags: &Flags) -> Result<StoreConfig> {
+    let text = |flag| flags.non_empty(flag).map(str::to_owned);
+    let variables = std::env::vars_os();
+    Ok(StoreConfig {
+        url: required(flags, "store")?.parse().map_err(|problem| invalid(format!("--store: {problem}")))?,
+        endpoint: text("store-endpoint"),
+        region: text("store-region"),
+        account: text("store-account"),
+        ca_file: text("store-cacert").map(Into::into),
+        virtual_hosted: flags.bool("store-virtual-hosted"),
+        sse: text("sse"),
+        sse_kms_key_id: text("sse-kms-key-id"),
+        workload_identity: flags.bool("store-workload-identity"),
+        timeout: flags.duration("store-timeout"),
+        environment: variables
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+            .collect(),
+    })
+}
+
+/// An empty value is an error, so that an unset shell variable does not select the default.
+pub(super) fn name(flags: &Flags, flag: &str) -> Result<Option<String>> {
+    if flags.changed(flag) {
+        check_name(flags.text(flag)).map_err(|problem| invalid(format!("--{flag}: {problem}")))?;
+    }
+    Ok(flags.non_empty(flag).map(str::to_owned))
+}
+
+pub(super) fn name_arg(flags: &Flags) -> Option<String> {
+    flags.args.first().map(|name| lossy(name))
+}
+
+pub(super) fn check_args(flags: &Flags, count_max: usize) -> Result<()> {
+    match flags.args.get(count_max) {
+        Some(arg) => Err(invalid(format!("unexpected argument {:?}; see --help", lossy(arg)))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn required_schedule(flags: &Flags) -> Result<String> {
+    name(flags, "schedule")?.ok_or_else(|| invalid("--schedule is required for retention and archiving"))
+}
+
+pub(super) fn retention(flags: &Flags) -> Result<Option<Retention>> {
+    if !flags.changed("keep-last") && !flags.changed("keep-within") {
+        return Ok(None);
+    }
+    let keep_last = if flags.changed("keep-last") { flags.int("keep-last") } else { 1 };
+    let keep_last = usize::try_from(keep_last).ok().and_then(NonZeroUsize::new);
+    let keep_last = keep_last.ok_or_else(|| out_of_range(flags, "keep-last", "1 or more"))?;
+    let keep_within = flags.duration("keep-within");
+    if flags.changed("keep-within") && keep_within.is_zero() {
+        return Err(invalid("--keep-within must be positive, such as 168h"));
+    }
+    Ok(Some(Retention { schedule: required_schedule(flags)?, keep_last, keep_within }))
+}
+
+pub(super) fn flush_interval(flags: &Flags) -> Result<Duration> {
+    Some(flags.duration("flush-interval"))
+        .filter(|interval| (Duration::from_millis(100)..=Duration::from_hours(1)).contains(interval))
+        .ok_or_else(|| out_of_range(flags, "flush-interval", "100ms to 1h"))
+}
+
+pub(super) fn selection(flags: &Flags, backup: Option<String>) -> Result<Selection> {
+    let target = match (flags.changed("to-revision"), flags.changed("to-time")) {
+        (false, false) => Target::Latest,
+        (true, true) => return Err(invalid("set only one of --to-revision and --to-time")),
+        (true, false) if flags.int("to-revision") > 0 => Target::Revision(flags.int("to-revision")),
+        (true, false) => return Err(out_of_range(flags, "to-revision", "1 or more")),
+        (false, true) => Target::Time(flags.text("to-time").parse().map_err(|_| {
+            out_of_range(flags, "to-time", "an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z")
+        })?),
+    };
+    Ok(Selection { backup, schedule: name(flags, "schedule")?, target })
+}
+
+pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
+    let bump = flags.int("bump-revision");
+    if !(0..=BUMP_MAX).contains(&bump) {
+        return Err(out_of_range(flags, "bump-revision", &format!("0 to {BUMP_MAX}")));
+    }
+    let scratch_dir = flags.non_empty("scratch-dir").map_or_else(std::env::temp_dir, Into::into);
+    Ok(RestoreOptions { source: restore_source(flags)?, bump, scratch_dir })
+}
+
+fn restore_source(flags: &Flags) -> Result<RestoreSource> {
+    let skips_hash = flags.bool("skip-hash-check");
+    if !flags.changed("snapshot") {
+        if skips_hash {
+            return Err(invalid("--skip-hash-check applies only to --snapshot"));
+        }
+        let selection = selection(flags, name(flags, "backup")?)?;
+        return Ok(RestoreSource::Backups { store: store(flags)?, selection });
+    }
+    if let Some(flag) =
+        ["backup", "schedule", "to-revision", "to-time"].into_iter().find(|flag| flags.changed(flag))
+    {
+        return Err(invalid(format!("set only one of --snapshot and --{flag}")));
+    }
+    let path = required(flags, "snapshot")?.to_owned();
+    let store = flags.changed("store").then(|| store(flags)).transpose()?;
+    if store.is_some() {
+        check_object_path(&path)
+            .map_err(|problem| invalid(format!("--snapshot is relative to --store: {problem}")))?;
+    }
+    Ok(RestoreSource::Snapshot {
+        store,
+        path,
+        checksum: if skips_hash { Checksum::Ignore } else { Checksum::Require },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::tests::session;
+
+    #[test]
+    fn unclear_restores_are_refused() {
+        for (flags, expected) in [
+            ("--to-time=2026-03-01T14:30:00", "with an offset"),
+            ("--to-time=", "--to-time"),
+            ("--to-revision=0", "--to-revision=0"),
+            ("--to-revision=1 --to-time=2026-03-01T14:30:00Z", "only one"),
+            ("--backup=", "--backup"),
+            ("--snapshot=a --backup=b", "only one"),
+            ("--snapshot=../a", "relative to --store"),
+            ("--skip-hash-check", "only to --snapshot"),
+            ("--bump-revision=-1", "--bump-revision=-1"),
+        ] {
+            let error =
+                restore(&session(&format!("backup restore --store=file:///b {flags}")).flags).err().unwrap();
+            assert!(error.message.contains(expected), "{flags}: {error}");
+        }
+    }
+
+    #[test]
+    fn retention_needs_a_schedule_and_positive_limits() {
+        let parse = |flags| retention(&session(&format!("backup save {flags}")).flags);
+        for flags in ["--keep-last=2", "--schedule=s --keep-last=0", "--schedule=s --keep-within=-1h"] {
+            assert!(parse(flags).is_err(), "{flags}");
+        }
+        assert!(parse("--schedule=s").unwrap().is_none());
+        assert_eq!(parse("--schedule=s --keep-within=1h").unwrap().unwrap().keep_last.get(), 1);
+    }
+}

@@ -1,0 +1,106 @@
+//! The `backup` commands and their flags.
+
+use clap::Arg;
+
+use super::flags::{duration, int, path, switch, text};
+use super::{Command, group, online};
+use crate::backup;
+
+pub(super) fn command() -> Command {
+    let only_schedule = || text("schedule", "", "Consider only the backups and archive of this schedule");
+    let subcommands = [
+        online("save", "Uploads and verifies a compressed snapshot", backup::save)
+            .flags([
+                text("name", "", "Name of the backup (default: the time and a random suffix)"),
+                text(
+                    "id",
+                    "",
+                    "Request ID. Repeating a save with the same name and ID returns the first result",
+                ),
+                text("schedule", "", "Schedule that owns the backup. A backup without one is never pruned"),
+            ])
+            .flags(retention_flags()),
+        online("list", "Lists the backups and recoverable windows", backup::list).flags([only_schedule()]),
+        online("verify [NAME]", "Checks all data that a restore would read", backup::verify)
+            .flags([only_schedule()])
+            .flags(target_flags()),
+        online("fetch [NAME]", "Downloads a backup as an etcd snapshot (default: the newest)", backup::fetch)
+            .flags([path("output", "", "File to write"), only_schedule()]),
+        online("prune", "Deletes a schedule's old backups and archive segments", backup::prune)
+            .flags([
+                text("schedule", "", "Schedule to prune"),
+                switch("dry-run", "Only show what would be deleted"),
+            ])
+            .flags(retention_flags()),
+        online("archive", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
+            [
+                text("schedule", "", "Schedule that owns the archive and its base backups"),
+                duration("flush-interval", 5, "Time between uploads, from 100ms to 1h"),
+                text("status-listen", "", "IP address and port on which to serve /status"),
+            ],
+        ),
+        online("restore", "Restores into a new cluster that runs with --kvorum-standby", backup::restore)
+            .flags([
+                text("backup", "", "Name of the backup (default: the latest recoverable point)"),
+                path(
+                    "snapshot",
+                    "",
+                    "Any etcd snapshot, plain, zstd or gzip: a path in --store, or else a file",
+                ),
+                switch("skip-hash-check", "Accept a --snapshot without a valid checksum"),
+                only_schedule(),
+                int(
+                    "bump-revision",
+                    1_000_000_000,
+                    "Raise the revision and compact, so that watchers relist (0: off)",
+                ),
+                path("scratch-dir", "", "Directory for the uncompressed snapshot (default: $TMPDIR or /tmp)"),
+            ])
+            .flags(target_flags()),
+    ];
+    group("backup", "Backs up to and restores from object storage", subcommands).flags(store_flags()).details(
+        "Credentials come from the environment:\n  \
+         s3://  AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY\n  \
+         gs://  GOOGLE_SERVICE_ACCOUNT_KEY or GOOGLE_APPLICATION_CREDENTIALS\n  \
+         az://  AZURE_STORAGE_ACCOUNT_NAME, with AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN",
+    )
+}
+
+fn store_flags() -> Vec<Arg> {
+    vec![
+        text(
+            "store",
+            "",
+            "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY",
+        ),
+        text("store-endpoint", "", "URL of the storage service (default: the provider's)"),
+        path("store-cacert", "", "Additional CA bundle for the storage service"),
+        text("store-region", "", "S3 region (default: $AWS_REGION or us-east-1)"),
+        switch("store-virtual-hosted", "Put the S3 bucket in the host name instead of the path"),
+        text("store-account", "", "Azure storage account (default: $AZURE_STORAGE_ACCOUNT_NAME)"),
+        switch("store-workload-identity", "Use the Pod's or machine's cloud identity if no keys are set"),
+        duration(
+            "store-timeout",
+            30,
+            "How long a request to the store may stall, and how long it is retried",
+        ),
+        text("sse", "", "S3 server-side encryption: AES256, aws:kms or aws:kms:dsse"),
+        text("sse-kms-key-id", "", "KMS key for --sse=aws:kms or aws:kms:dsse"),
+        path("result-file", "", "Write the result or the failure to this file as JSON"),
+    ]
+}
+
+fn retention_flags() -> [Arg; 2] {
+    [
+        int("keep-last", 0, "Prune the schedule, but keep this many backups"),
+        duration("keep-within", 0, "Prune the schedule, but keep what restores this period, such as 168h")
+            .hide_default_value(true),
+    ]
+}
+
+fn target_flags() -> [Arg; 2] {
+    [
+        int("to-revision", 0, "Recover up to and including this revision"),
+        text("to-time", "", "Recover up to this RFC 3339 time, such as 2026-03-01T14:30:00Z"),
+    ]
+}
