@@ -26,10 +26,10 @@ SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh man
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
-KUBE_PARTS    := kube-mistakes kube-nodes kube-outages kube-recovery kube-upgrade
+KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platform kube-recovery kube-security kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
-LONG_PARTS    := upgrade differential conformance examples availability faults memory crash \
+LONG_PARTS    := upgrade differential conformance examples availability faults memory crash migration stores \
                  $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
@@ -80,6 +80,14 @@ long-faults:
 
 long-crash:
 	KVORUM_CRASH_POINTS=all cargo test $(BUILD) --lib engine::tests
+
+long-migration: tools
+	tests/tools/install.sh kube
+	cargo test $(BUILD) --test it -- --ignored migration::
+
+long-stores:
+	tests/tools/install.sh stores
+	cargo test $(BUILD) --test ctl -- --ignored backup::
 
 long-memory: build
 	tests/tools/install.sh faults
@@ -138,7 +146,7 @@ fix: generate ## format the code, apply lint fixes and update generated files
 generate: ## update the CRD, install.yaml, the generated docs and the planner traces
 	tests/tools/install.sh helm
 	$(PROGRAMS)
-	$(BIN)/kvorum-operator crds > crds/kvorum.dev_kvorumclusters.yaml
+	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy -- generated:: --skip install_yaml
 	manifests/render.sh
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy generated
 	KVORUM_UPDATE=1 cargo test $(BUILD) --lib plan::tests::traces

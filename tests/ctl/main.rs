@@ -12,6 +12,7 @@
 mod common;
 
 mod auth;
+mod backup;
 mod leases;
 mod maintenance;
 mod server;

@@ -3,7 +3,8 @@
 #
 #   install.sh etcd         etcd 3.7 and 3.5, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, helm and Debian's container packages (needs root)
-#   install.sh all          both of the above (the default)
+#   install.sh all          both of the above, and SeaweedFS (the default)
+#   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
 #   install.sh helm         helm and CoreDNS only
 #   install.sh lint         shellcheck and cargo-deny
 #   install.sh mutants      cargo-mutants
@@ -11,6 +12,7 @@
 #   install.sh conformance  etcd 3.7 and its test suites
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh benchmark    etcd's benchmark tool
+#   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.1   the programs of Kvorum 0.1, for the upgrade tests
 #
@@ -26,7 +28,8 @@ cache=${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}
 main() {
   local wanted=${1:-all}
   case $wanted in
-    etcd | kube | all | helm | lint | mutants | faults | conformance | examples | benchmark | go | kvorum-0.1) ;;
+    etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples) ;;
+    benchmark | cert-manager | go | kvorum-0.1) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -41,6 +44,8 @@ main() {
   case $wanted in etcd | all) install_parts etcd etcd-3.5; install_optional discovery ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
   case $wanted in
+    all) install_seaweedfs ;;
+    stores) need_programs curl npm; install_seaweedfs; install_parts azurite ;;
     helm) install_parts addons ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
     conformance) need_programs curl ip:iproute2; install_parts etcd etcd-tests ;;
@@ -49,7 +54,7 @@ main() {
       install_parts python java
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint | mutants | benchmark | kvorum-0.1) install_parts "$wanted" ;;
+    lint | mutants | benchmark | cert-manager | kvorum-0.1) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
@@ -60,6 +65,12 @@ install_parts() {
     [[ -d $(folder_of "$part") ]] || build "$part"
     link "$part"
   done
+}
+
+# Its build.sh needs Go if conda-forge's build is not available.
+install_seaweedfs() {
+  [[ -d $(folder_of seaweedfs) ]] || need_go
+  install_parts seaweedfs
 }
 
 # Not every machine can install this part. Its test reports that it was skipped.

@@ -1,0 +1,171 @@
+//! Continuous archiving and point-in-time recovery.
+
+use std::fs;
+
+use kvorum::proto::etcdserverpb as pb;
+use kvorum_core::transfer::FailureReason as Reason;
+
+use super::fixture::{Store, all_keys, compact, keys, put, source, standby, start};
+use super::{BUMP, LIMIT};
+use crate::common::bench::{Turn, our_story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::Member;
+
+async fn delete_all(member: &Member) -> i64 {
+    let request = pb::DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+    member.client().delete_range(&request).await.unwrap().header.unwrap().revision
+}
+
+#[test]
+fn two_archivers_give_one_recoverable_history() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let base = put(&source, "base", 10).await;
+        let first = store.archive("100ms");
+        first.reach(base).await;
+        let (chain, _) = first.reach(put(&source, "a", 10).await).await;
+        let second = store.archive("330ms");
+        assert_eq!(second.reach(base).await.0, chain);
+
+        source.client().call(&pb::LeaseGrantRequest { id: 7, ttl: 900 }).await.unwrap();
+        source
+            .client()
+            .put(&pb::PutRequest { key: "leased".into(), lease: 7, ..Default::default() })
+            .await
+            .unwrap();
+        let mut good = 0;
+        for index in 0..8 {
+            put(&source, "a", 10).await;
+            good = put(&source, &index.to_string(), 10).await;
+            first.wait("an upload", |status| status.window.unwrap().end_revision >= good).await;
+        }
+        second.reach(good).await;
+        let before_mistake = jiff::Timestamp::now();
+        delete_all(&source).await;
+        let last = put(&source, "last", 10).await;
+        second.reach(last).await;
+        first.stop().await;
+        second.stop().await;
+
+        let target = standby(bench).await;
+        let outside = [
+            format!("revision={}", base - 1),
+            format!("revision={}", last + 1),
+            "time=2000-01-01T00:00:00Z".into(),
+            format!("time={}", jiff::Timestamp::now()),
+        ];
+        for flag in outside {
+            let message =
+                store.at(&target).fails(&format!("restore --to-{flag}"), Reason::TargetOutsideWindow).await;
+            assert!(message.contains(&format!("revisions {base} to {last}")), "{message}");
+        }
+        let result = store.at(&target).ok(&format!("restore --to-time={before_mistake}")).await;
+        assert_eq!(result["revision"], last + BUMP);
+        assert_eq!(keys(&target, 0).await, keys(&source, good).await);
+        let lease = target.client().call(&pb::LeaseTimeToLiveRequest { id: 7, keys: true }).await.unwrap();
+        assert_eq!((lease.granted_ttl, lease.keys.len()), (900, 1));
+
+        let (target, _) = store.restore(&format!("restore --to-revision={}", good - 3)).await;
+        assert_eq!(keys(&target, 0).await, keys(&source, good - 3).await);
+        let (target, _) = store.restore("restore --bump-revision=0").await;
+        for revision in base..=last {
+            assert_eq!(keys(&target, revision).await, keys(&source, revision).await);
+        }
+    });
+}
+
+#[test]
+fn a_chain_ends_only_if_the_history_breaks() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let archiver = store.archive("100ms");
+        archiver.reach(1).await;
+        put(&source, "a", 8).await;
+        let deleted = delete_all(&source).await;
+        let (first, _) = archiver.reach(deleted).await;
+        drop(archiver);
+        compact(&source, deleted).await;
+        let missed = put(&source, "a", 8).await;
+        let archiver = store.archive("100ms");
+        assert_eq!(archiver.reach(missed).await.0, first, "a killed archiver resumes");
+        archiver.stop().await;
+
+        // The recreated cluster has the same ID, epoch and revisions, but other data.
+        source.kill();
+        source.wipe();
+        source = start(source).await;
+        while put(&source, "b", 8).await <= missed {}
+        let archiver = store.archive("100ms");
+        assert_eq!(archiver.reach(missed).await.1.start_revision, missed + 1);
+        archiver.reach(put(&source, "b", 8).await).await;
+        archiver.stop().await;
+
+        let lost = put(&source, "c", 8).await;
+        compact(&source, put(&source, "c", 8).await).await;
+        let archiver = store.archive("100ms");
+        let (third, window) = archiver.reach(lost).await;
+        assert_eq!(window.start_revision, lost + 1);
+        store.fails(&format!("verify --to-revision={lost}"), Reason::TargetOutsideWindow).await;
+
+        source.stop().await;
+        source.flags.push("--force-new-cluster".into());
+        source = start(source).await;
+        assert_ne!(archiver.reach(put(&source, "d", 8).await).await.0, third, "the epoch changed");
+        let listing = store.ok("list").await;
+        assert_eq!(listing["windows"].as_array().unwrap().len(), 4, "{listing:#}");
+        assert_ne!(listing["backups"][2]["epoch"], listing["backups"][3]["epoch"]);
+        assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
+    });
+}
+
+#[test]
+fn a_lost_segment_is_reported_and_gets_a_new_base() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (source, target) = (source(bench).await, standby(bench).await);
+        let store = Store::directory(bench).at(&source);
+        let archiver = store.archive("100ms");
+        let (chain, _) = archiver.reach(1).await;
+        for key in ["a", "b", "c"] {
+            archiver.reach(put(&source, key, 8).await).await;
+        }
+        archiver.stop().await;
+        let mut files = store.files(&format!("archive/{chain}")).into_iter();
+        let segment = files.find(|file| file.to_str().unwrap().contains(&format!("2-{:019}-", 3))).unwrap();
+        fs::write(&segment, &fs::read(&segment).unwrap()[..20]).unwrap();
+        assert!(store.at(&target).fails("restore", Reason::BackupCorrupt).await.contains("revision 2"));
+        assert!(target.client().range(&all_keys(0)).await.is_err(), "a partial restore must not serve");
+        fs::remove_file(segment).unwrap();
+        assert!(store.fails("verify", Reason::BackupCorrupt).await.contains("lacks revisions 3 to 3"));
+        store.at(&target).ok("restore --to-revision=2").await;
+        assert_eq!(keys(&target, 0).await, keys(&source, 2).await);
+
+        // The window must open without waiting for the interval.
+        assert_eq!(store.archive("1h").reach(4).await.1.start_revision, 4);
+        assert_eq!(store.ok("verify").await["revision"], 4);
+    });
+}
+
+#[test]
+fn archiving_continues_while_each_member_fails() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan { members: 3, ..Plan::default() }).await;
+        let urls: Vec<_> = cluster.members.iter().map(|member| member.client_url.as_str()).collect();
+        let store = Store::directory(bench).with_variable("ETCDCTL_ENDPOINTS", &urls.join(","));
+        let archiver = store.archive("100ms");
+        let (chain, _) = archiver.reach(1).await;
+        for index in 0..3 {
+            cluster.members[index].kill();
+            cluster.leadership().await;
+            let revision = put(&cluster.members[(index + 1) % 3], "a", 8).await;
+            assert_eq!(archiver.reach(revision).await.0, chain);
+            assert_eq!(store.ok("save --schedule=s --keep-last=1").await["backup"]["revision"], revision);
+            cluster.start().await;
+        }
+        archiver
+            .wait("retention to move the window", |status| status.window.unwrap().start_revision > 1)
+            .await;
+        assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&cluster.members[0], 0).await);
+    });
+}

@@ -1,0 +1,213 @@
+//! Runs `kvorumctl backup` against one store, and reads its result files and status.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use kvorum::client::Client;
+use kvorum::proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use kvorum_core::transfer::{ArchiveStatus, FailureReason, Outcome, STATUS_PATH, Window};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tokio::process::{Child, Command};
+
+use crate::common::address::Address;
+use crate::common::bench::Bench;
+use crate::common::call::{answer, range};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::{Member, PATIENCE, TIMEOUTS};
+use crate::common::tools::Server;
+use crate::common::wait::{holds, until};
+
+/// Commands run in the test's directory with only these variables, so they cannot find real credentials.
+#[derive(Clone)]
+pub(super) struct Store<'a> {
+    pub bench: &'a Bench,
+    pub flags: Vec<String>,
+    pub environment: Vec<(&'static str, String)>,
+}
+
+impl<'a> Store<'a> {
+    pub(super) fn directory(bench: &'a Bench) -> Self {
+        let flags = vec![format!("--store=file://{}/my store/db", bench.folder().display())];
+        Self { bench, flags, environment: Vec::new() }
+    }
+
+    /// Returns the sorted entries of a subdirectory of [`Self::directory`].
+    pub(super) fn files(&self, directory: &str) -> Vec<PathBuf> {
+        let mut files: Vec<_> =
+            self.path(directory).read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+        files.sort();
+        files
+    }
+
+    pub(super) fn path(&self, path: &str) -> PathBuf {
+        self.bench.folder().join("my store/db").join(path)
+    }
+
+    pub(super) fn with_flag(&self, flag: impl Into<String>) -> Self {
+        Self { flags: [self.flags.clone(), vec![flag.into()]].concat(), ..self.clone() }
+    }
+
+    pub(super) fn with_variable(&self, name: &'static str, value: &str) -> Self {
+        Self { environment: [self.environment.clone(), vec![(name, value.into())]].concat(), ..self.clone() }
+    }
+
+    pub(super) fn at(&self, member: &Member) -> Self {
+        self.with_variable("ETCDCTL_ENDPOINTS", &member.client_url)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+        command
+            .arg("backup")
+            .args(&self.flags)
+            .args(line.split(' '))
+            .env_clear()
+            .envs(self.environment.clone());
+        command.current_dir(self.bench.folder()).stdin(Stdio::null()).kill_on_drop(true);
+        command
+    }
+
+    pub(super) async fn text(&self, line: &str) -> String {
+        String::from_utf8(self.command(line).output().await.unwrap().stdout).unwrap()
+    }
+
+    pub(super) async fn run(&self, line: &str) -> Outcome<Value> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let output = self.command(line).arg("--result-file").arg(file.path()).output().await.unwrap();
+        let outcome = serde_json::from_reader(file).unwrap_or_else(|_| panic!("{line}: {output:?}"));
+        assert_eq!(output.status.success(), matches!(outcome, Outcome::Succeeded(_)), "{line}: {output:?}");
+        outcome
+    }
+
+    pub(super) async fn ok(&self, line: &str) -> Value {
+        match self.run(line).await {
+            Outcome::Succeeded(result) => result,
+            Outcome::Failed(error) => panic!("{line}: {error:?}"),
+        }
+    }
+
+    /// Returns the message.
+    pub(super) async fn fails(&self, line: &str, reason: FailureReason) -> String {
+        match self.run(line).await {
+            Outcome::Failed(error) if error.reason == reason => error.message,
+            outcome => panic!("{line}: expected {reason}, got {outcome:?}"),
+        }
+    }
+
+    pub(super) async fn names(&self) -> Vec<String> {
+        let listing = self.ok("list").await;
+        listing["backups"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|backup| backup["name"].as_str().unwrap().into())
+            .collect()
+    }
+
+    /// Runs a restore into a new cluster.
+    pub(super) async fn restore(&self, line: &str) -> (Member, Value) {
+        let target = standby(self.bench).await;
+        let result = self.at(&target).ok(line).await;
+        (target, result)
+    }
+
+    pub(super) fn archive(&self, interval: &str) -> Archiver {
+        let address = Address::claim();
+        let listen = address.client_url().replace("http://", "");
+        let log = std::fs::File::create(self.bench.log_file("archiver")).unwrap();
+        let line = format!("archive --schedule=s --flush-interval={interval} --status-listen={listen}");
+        Archiver { process: self.command(&line).stderr(log).spawn().unwrap(), address }
+    }
+}
+
+pub(super) struct Archiver {
+    process: Child,
+    address: Address,
+}
+
+impl Archiver {
+    pub(super) async fn wait(&self, what: &str, condition: impl Fn(&ArchiveStatus) -> bool) -> ArchiveStatus {
+        let client = Client::connect([self.address.client_url()], TIMEOUTS).unwrap();
+        until(what, PATIENCE, async || {
+            let response = client.http_get(STATUS_PATH).await.map_err(|error| error.to_string())?;
+            let status = serde_json::from_slice(&response.body).unwrap();
+            holds(condition(&status), &status).map(|()| status)
+        })
+        .await
+    }
+
+    /// Waits until the window includes the present and `revision`. Returns the chain and the window.
+    pub(super) async fn reach(&self, revision: i64) -> (String, Window) {
+        let now = jiff::Timestamp::now();
+        let is_reached = |window: Window| window.end_revision >= revision && window.end_time > now;
+        let status = self
+            .wait("the window", |status| status.error.is_none() && status.window.is_some_and(is_reached))
+            .await;
+        (status.chain, status.window.unwrap())
+    }
+
+    pub(super) fn peak_memory_mib(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id().unwrap())).unwrap();
+        let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
+        words.nth(1).unwrap().parse::<u64>().unwrap() / 1024
+    }
+
+    pub(super) async fn stop(mut self) {
+        kill_process(Pid::from_raw(self.process.id().unwrap() as i32).unwrap(), Signal::TERM).unwrap();
+        assert!(self.process.wait().await.unwrap().success());
+    }
+}
+
+pub(super) fn prepare(bench: &Bench, server: &Server) -> Member {
+    let flags = vec!["--unsafe-no-fsync".into(), "--bcrypt-cost=4".into()];
+    Cluster::prepare(bench, Plan { server: server.clone(), members: 1, flags, ..Plan::default() })
+        .members
+        .remove(0)
+}
+
+pub(super) async fn start(mut member: Member) -> Member {
+    member.start();
+    member.ready().await;
+    member
+}
+
+pub(super) async fn source(bench: &Bench) -> Member {
+    let member = start(prepare(bench, &bench.server)).await;
+    member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+    member
+}
+
+pub(super) async fn standby(bench: &Bench) -> Member {
+    let mut member = prepare(bench, &bench.server);
+    member.flags.push("--kvorum-standby".into());
+    start(member).await
+}
+
+/// Writes a random value of this size, and returns its revision.
+pub(super) async fn put(member: &Member, key: &str, bytes: usize) -> i64 {
+    let mut value = vec![0; bytes];
+    std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom").unwrap(), &mut value).unwrap();
+    let request = pb::PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() };
+    answer(async || member.client().put(&request).await).await.unwrap().header.unwrap().revision
+}
+
+pub(super) fn all_keys(revision: i64) -> pb::RangeRequest {
+    pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), revision, ..Default::default() }
+}
+
+pub(super) async fn keys(member: &Member, revision: i64) -> Vec<KeyValue> {
+    range(member.client(), &all_keys(revision)).await.kvs
+}
+
+pub(super) async fn compact(member: &Member, revision: i64) {
+    member.client().compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
+}
+
+/// Runs another program in the test's directory, and returns its output.
+pub(super) async fn execute(bench: &Bench, program: impl AsRef<std::ffi::OsStr>, line: &str) -> String {
+    let output =
+        Command::new(program).args(line.split(' ')).current_dir(bench.folder()).output().await.unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}

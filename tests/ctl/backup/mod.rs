@@ -1,0 +1,137 @@
+//! `kvorumctl backup` with real servers. These tests use a directory; `object_stores` uses S3 and Azure services.
+
+mod archive;
+mod fixture;
+mod object_stores;
+
+use std::fs;
+use std::time::Duration;
+
+use kvorum_core::transfer::FailureReason as Reason;
+
+use crate::common::bench::{Turn, our_story};
+use crate::common::tools::{etcd, tool};
+use fixture::{Store, all_keys, execute, keys, prepare, put, source, standby, start};
+
+const LIMIT: Duration = Duration::from_secs(90);
+const BUMP: i64 = 1_000_000_000;
+
+#[test]
+fn a_backup_restores_into_kvorum_and_etcd() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        store.fails("list", Reason::StoreNotFound).await;
+        let revision = put(&source, "a", 500_000).await;
+        let saved = store.ok("save --name=first --id=1").await;
+        assert_eq!(saved["backup"]["revision"], revision);
+        put(&source, "later", 1).await;
+        assert_eq!(store.ok("save --name=first --id=1").await, saved);
+        store.fails("save --name=first", Reason::BackupExists).await;
+        store.fails("restore", Reason::ImportRefused).await;
+
+        let (target, result) = store.restore("restore").await;
+        assert_eq!(result["revision"], revision + BUMP);
+        assert_eq!(keys(&target, 0).await, keys(&source, revision).await);
+        assert!(
+            target.client().range(&all_keys(revision)).await.unwrap_err().to_string().contains("compacted")
+        );
+        put(&target, "new", 1).await;
+        assert_eq!(store.at(&target).ok("restore").await["alreadyRestored"], true);
+        store.at(&target).fails("restore --backup=other", Reason::ImportRefused).await;
+        assert_eq!(keys(&target, 0).await.len(), 2);
+
+        store.ok("fetch --output=fetched.db").await;
+        let etcd = prepare(bench, &etcd());
+        let (peer, directory) = (&etcd.peer_url, etcd.data_dir.display());
+        let line = format!(
+            "snapshot restore fetched.db --data-dir={directory} --initial-cluster=default={peer} \
+             --initial-advertise-peer-urls={peer}"
+        );
+        execute(bench, tool("etcdutl"), &line).await;
+        assert_eq!(keys(&start(etcd).await, 0).await, keys(&source, revision).await);
+    });
+}
+
+#[test]
+fn etcd_snapshots_restore_with_their_users() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let etcd = start(prepare(bench, &etcd())).await;
+        let store = Store::directory(bench).at(&etcd);
+        let etcdctl = async |url: &str, line: &str| {
+            execute(bench, tool("etcdctl"), &format!("--endpoints={url} {line}")).await
+        };
+        let revision = put(&etcd, "a", 10).await;
+        etcdctl(&etcd.client_url, "snapshot save plain.db").await;
+        execute(bench, "gzip", "-k plain.db").await;
+        store.ok("save --name=b").await;
+        fs::copy(&store.files("backups/b")[1], store.path("copy%41.zst")).unwrap();
+        let plain = fs::read(bench.folder().join("plain.db")).unwrap();
+        fs::write(bench.folder().join("no-hash.db"), &plain[..plain.len() - 32]).unwrap();
+
+        let local = Store { flags: Vec::new(), ..store.clone() };
+        for (store, path) in
+            [(&local, "no-hash.db --skip-hash-check"), (&local, "plain.db.gz"), (&store, "copy%41.zst")]
+        {
+            let (target, result) =
+                store.restore(&format!("restore --bump-revision=0 --snapshot={path}")).await;
+            assert_eq!(result["revision"], revision);
+            assert_eq!(keys(&target, 0).await, keys(&etcd, 0).await);
+        }
+
+        for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+            etcdctl(&etcd.client_url, line).await;
+        }
+        store.fails("save", Reason::ClusterAccessDenied).await;
+        store.fails("save --user=root:wrong", Reason::ClusterAccessDenied).await;
+        store.ok("save --user=root:pw").await;
+        let target = standby(bench).await;
+        let message = local.at(&target).fails("restore --snapshot=no-hash.db", Reason::BackupCorrupt).await;
+        assert!(message.contains("no-hash.db"), "{message}");
+        store.at(&target).ok("restore").await;
+        assert_eq!(store.at(&target).ok("restore").await["alreadyRestored"], true);
+        assert!(target.client().range(&all_keys(0)).await.is_err());
+        assert_eq!(etcdctl(&target.client_url, "--user=root:pw get a --keys-only").await.trim(), "a");
+    });
+}
+
+#[test]
+fn a_damaged_backup_is_refused_and_does_not_displace_a_good_one() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (source, target) = (source(bench).await, standby(bench).await);
+        let store = Store::directory(bench).at(&source);
+        put(&source, "a", 100_000).await;
+        for name in
+            ["manual", "other --schedule=t", "old --schedule=s", "good --schedule=s", "bad --schedule=s"]
+        {
+            store.ok(&format!("save --name={name}")).await;
+        }
+        fs::write(store.path("backups/old/notes.txt"), "foreign").unwrap();
+        let (snapshot, output) = (store.files("backups/bad").remove(0), bench.folder().join("out.db"));
+        fs::write(&output, "previous").unwrap();
+        let mut bytes = fs::read(&snapshot).unwrap();
+        bytes[50_000] ^= 1;
+        for damaged in [&bytes[..], &bytes[..40_000]] {
+            fs::write(&snapshot, damaged).unwrap();
+            for line in ["verify", "fetch --output=out.db", "restore"] {
+                store.at(&target).fails(line, Reason::BackupCorrupt).await;
+            }
+        }
+        assert_eq!(fs::read(&output).unwrap(), b"previous");
+        assert!(target.client().range(&all_keys(0)).await.is_err(), "it must not look like an empty cluster");
+        assert!(store.text("list").await.contains("DAMAGED"));
+
+        assert!(
+            store
+                .text("prune --schedule=s --keep-last=1 --dry-run")
+                .await
+                .contains("Would delete backup old")
+        );
+        assert_eq!(store.ok("prune --schedule=s --keep-last=1").await["deletedBackups"], 1);
+        assert_eq!(store.names().await, ["manual", "other", "good", "bad"]);
+        assert_eq!(store.files("backups/old"), [store.path("backups/old/notes.txt")]);
+        store.at(&target).fails("restore --backup=old", Reason::BackupNotFound).await;
+        store.at(&target).ok("restore --backup=good").await;
+        assert_eq!(keys(&target, 0).await, keys(&source, 0).await);
+    });
+}
