@@ -3,8 +3,10 @@
 //! Kvorum 0.1 accepted these values, so a stored resource may contain them. It must remain editable, and the
 //! operator must keep reconciling it. Kubernetes calls this validation ratcheting.
 
+mod platform;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    JSONSchemaProps, JSONSchemaPropsOrBool, ValidationRule,
+    JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool, ValidationRule,
 };
 
 /// The smallest `spec.storage.size`.
@@ -27,6 +29,7 @@ pub const RESERVED_FLAGS: &[&str] = &[
     "initial-cluster-token",
     "kvorum-hold",
     "kvorum-recover",
+    "kvorum-service-credentials-file",
 ];
 
 /// The explanation for a rejected reserved flag or variable.
@@ -46,7 +49,7 @@ const TLS_FLAGS: &[&str] = &[
     "peer-auto-tls",
 ];
 
-const TLS_HINT: &str = "managed members use http URLs, so traffic would stay unencrypted; remove it";
+const TLS_HINT: &str = "remove it and set spec.tls instead";
 
 /// Flags that the operator derives from a spec field. `extraArgs` can override them, but a variable cannot:
 /// the server exits if both a flag and its variable are set.
@@ -89,6 +92,7 @@ pub(crate) fn add_rules(root: &mut JSONSchemaProps) {
     for (path, rules) in rules {
         field(root, path).x_kubernetes_validations.get_or_insert_default().extend(rules);
     }
+    platform::add_rules(root);
     for kind in ["limits", "requests"] {
         let values = &mut field(root, &["spec", "pod", "resources", kind]).additional_properties;
         if let Some(JSONSchemaPropsOrBool::Schema(quantity)) = values {
@@ -97,9 +101,18 @@ pub(crate) fn add_rules(root: &mut JSONSchemaProps) {
     }
 }
 
+/// Returns the schema at `path`. The segment `*` selects the items of a list or the values of a map.
 fn field<'a>(root: &'a mut JSONSchemaProps, path: &[&str]) -> &'a mut JSONSchemaProps {
     path.iter().fold(root, |schema, name| {
-        schema.properties.as_mut().and_then(|fields| fields.get_mut(*name)).expect("the spec has this field")
+        match (*name, &mut schema.items, &mut schema.additional_properties) {
+            ("*", Some(JSONSchemaPropsOrArray::Schema(inner)), _)
+            | ("*", _, Some(JSONSchemaPropsOrBool::Schema(inner))) => &mut **inner,
+            _ => schema
+                .properties
+                .as_mut()
+                .and_then(|fields| fields.get_mut(*name))
+                .expect("the spec has this field"),
+        }
     })
 }
 

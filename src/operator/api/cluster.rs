@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{
-    Affinity, EnvVar, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
-};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::bootstrap::Bootstrap;
+use super::network::{HeadlessServiceSettings, NetworkPolicySettings, ServiceSettings};
+use super::pod::PodSettings;
 use super::status::KvorumClusterStatus;
 
 /// Maximum cluster size. More members slow down writes and add little fault tolerance.
@@ -54,6 +54,12 @@ pub const ELECTION_TIMEOUT_MS_MAX: i32 = 50_000;
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Doing", type_ = "string", json_path = ".status.operation.step", description = "The step in progress", priority = 1),
     printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterId", description = "Cluster ID in hexadecimal", priority = 1),
+    validation = Rule::new("!has(self.spec.featureLevel) || self.spec.featureLevel > 0 || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migrate))")
+        .message("spec.featureLevel is 0: a restore or migration needs level 1; remove the field")
+        .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == 'Password')")
+        .message(Message::Expression("'spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true'.format([self.spec.auth.users.filter(user, user.authentication != 'Password')[0].name])".into()))
+        .reason(Reason::FieldValueInvalid),
     validation = Rule::new("self.metadata.name.size() <= 40")
         .message(Message::Expression("'metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it'.format([self.metadata.name, self.metadata.name.size()])".into()))
         .reason(Reason::FieldValueInvalid),
@@ -123,18 +129,48 @@ pub struct KvorumClusterSpec {
     #[serde(default)]
     pub membership: MembershipMode,
 
-    /// How the initial members discover each other. Set exactly one method; defaults to `static`. Not used
-    /// once `status.clusterId` is set. Immutable.
+    /// Authentication, users and roles. `auth: {}` enables it with a generated root password in the Secret
+    /// `NAME-root`. Disabled by default. Adding or removing it triggers a rolling update, unless the cluster
+    /// has `tls` or was restored or migrated. Removing it deletes the users and roles that it declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<crate::AuthSpec>,
+
+    /// How the initial members discover each other, and where the initial data comes from. Set one discovery
+    /// method; defaults to `static`. The method is immutable, and not used once `status.clusterId` is set.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf")
+    #[x_kube(validation = Rule::new("(has(oldSelf.restore) || !has(self.restore)) && (has(oldSelf.migrate) || !has(self.migrate))")
+        .message(Message::Expression("'spec.bootstrap.' + (has(self.restore) && !has(oldSelf.restore) ? 'restore' : 'migrate') + ' cannot be added to an existing cluster; create a new cluster with it'".into()))
+        .reason(Reason::FieldValueForbidden),
+        validation = Rule::new("(has(self.restore) || !has(oldSelf.restore)) && (has(self.migrate) || !has(oldSelf.migrate))")
+        .message(Message::Expression("'spec.bootstrap.' + (has(oldSelf.restore) ? 'restore' : 'migrate') + ' cannot be removed; keep it, because its source is not read once the data is imported'".into()))
+        .reason(Reason::FieldValueForbidden),
+        validation = Rule::new("has(self.discovery) == has(oldSelf.discovery) && has(self.srv) == has(oldSelf.srv) && (!has(self.discovery) || self.discovery == oldSelf.discovery) && (!has(self.srv) || self.srv == oldSelf.srv)")
         .message(Message::Expression("'spec.bootstrap is %s: the field is immutable; revert it to %s'.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? 'srv.domain ' + way.srv.domain : 'srv.own') : has(way.discovery) ? (has(way.discovery.url) ? 'discovery.url ' + way.discovery.url : has(way.discovery.etcd) ? 'discovery.etcd ' + way.discovery.etcd.token + ' at ' + way.discovery.etcd.endpoints.join(',') : 'discovery.service') : 'static'))".into()))
         .reason(Reason::FieldValueForbidden))]
     pub bootstrap: Bootstrap,
 
-    /// Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing it
-    /// triggers a rolling update.
+    /// TLS for peers and clients. `tls: {}` enables it with certificates from the operator's own CAs. Disabled
+    /// by default. Adding or removing it triggers a rolling update, in which each member restarts twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<crate::TlsSpec>,
+
+    /// Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing anything
+    /// but labels and annotations triggers a rolling update.
     #[serde(default, skip_serializing_if = "PodSettings::is_default")]
     pub pod: PodSettings,
+
+    /// Settings for the client Service, `NAME-client`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceSettings>,
+
+    /// Settings for the headless Service, `NAME-members`, which gives each member its DNS name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headless_service: Option<HeadlessServiceSettings>,
+
+    /// Creates a NetworkPolicy that admits only members to the peer port. The other ports also admit the
+    /// operator, its backup and restore Pods, and the listed sources. Disabled by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_policy: Option<NetworkPolicySettings>,
 
     /// Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not
     /// restart Pods.
@@ -253,6 +289,27 @@ pub struct Storage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
+
+    /// Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The
+    /// `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value
+    /// derived from `size`: 2Gi for 5Gi. Changing it triggers a rolling update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 20),
+        regex(pattern = r"^[0-9]+(\.[0-9]+)?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$")
+    )]
+    pub quota: Option<String>,
+
+    /// Extra labels of the members' PVCs. The operator's labels take precedence. Changing it does not restart
+    /// Pods.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub labels: BTreeMap<String, String>,
+
+    /// Extra annotations of the members' PVCs. Changing it does not restart Pods.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub annotations: BTreeMap<String, String>,
 
     /// Retention of PVCs that are no longer in use.
     #[serde(default)]
@@ -385,196 +442,6 @@ pub enum RecoveryPolicy {
     Manual,
 }
 
-/// How the initial members discover each other. Exactly one method is set.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.static) || has(self.discovery) || has(self.srv)")
-    .message("spec.bootstrap is empty: set exactly one of static, discovery and srv, such as static: {}")
-    .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("[has(self.static), has(self.discovery), has(self.srv)].filter(held, held).size() <= 1")
-    .message(Message::Expression("'spec.bootstrap sets' + (has(self.static) ? ' static' : '') + (has(self.discovery) ? ' discovery' : '') + (has(self.srv) ? ' srv' : '') + ': set exactly one of static, discovery and srv'".into()))
-    .reason(Reason::FieldValueInvalid))]
-pub struct Bootstrap {
-    /// Starts each initial member with the full member list. Set it to `{}`. Immutable.
-    #[serde(rename = "static", default, skip_serializing_if = "Option::is_none")]
-    pub static_list: Option<StaticBootstrap>,
-
-    /// Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and
-    /// `service`. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub discovery: Option<DiscoveryBootstrap>,
-
-    /// Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly
-    /// `replicas` members. Set exactly one of `domain` and `own`. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub srv: Option<SrvBootstrap>,
-}
-
-/// Bootstrap from a member list that the operator derives from `replicas`.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-pub struct StaticBootstrap {}
-
-/// Bootstrap through a discovery service. Exactly one field is set.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.url) || has(self.etcd) || has(self.service)")
-    .message("spec.bootstrap.discovery is empty: set exactly one of url, etcd and service, such as service: {}")
-    .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("[has(self.url), has(self.etcd), has(self.service)].filter(held, held).size() <= 1")
-    .message(Message::Expression("'spec.bootstrap.discovery sets' + (has(self.url) ? ' url' : '') + (has(self.etcd) ? ' etcd' : '') + (has(self.service) ? ' service' : '') + ': set exactly one of url, etcd and service'".into()))
-    .reason(Reason::FieldValueInvalid))]
-pub struct DiscoveryBootstrap {
-    /// Token URL of an etcd v2 discovery service, such as `http://10.0.0.9:8087/TOKEN`. The token must be
-    /// unused and its size must equal `replicas`. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 1024))]
-    #[x_kube(validation = Rule::new("self.matches('^https?://[^/?#]+/[^?#]*[^/?#]/?$')")
-        .message(Message::Expression("'spec.bootstrap.discovery.url is ' + self + ': must be http[s]://HOST:PORT/PATH/TOKEN'".into()))
-        .reason(Reason::FieldValueInvalid))]
-    pub url: Option<String>,
-
-    /// Uses etcd v3 discovery through an existing etcd or Kvorum cluster. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub etcd: Option<EtcdDiscovery>,
-
-    /// Uses a discovery service that the operator runs until bootstrap completes. Set it to `{}`. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub service: Option<OwnDiscovery>,
-}
-
-/// Settings for etcd v3 discovery.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct EtcdDiscovery {
-    /// Client endpoints of the discovery cluster, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`.
-    /// Immutable.
-    #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 253)))]
-    #[x_kube(validation = Rule::new("!self.exists(endpoint, endpoint.startsWith('http:')) || !self.exists(endpoint, endpoint.startsWith('https:'))")
-        .message(Message::Expression("'spec.bootstrap.discovery.etcd.endpoints mixes ' + self.filter(endpoint, endpoint.startsWith('http:'))[0] + ' and ' + self.filter(endpoint, endpoint.startsWith('https:'))[0] + ': all endpoints must use the same scheme'".into()))
-        .reason(Reason::FieldValueInvalid))]
-    pub endpoints: Vec<String>,
-
-    /// Discovery token. The key `/_etcd/registry/TOKEN/_config/size` must equal `replicas`. Immutable.
-    #[schemars(length(min = 1, max = 253))]
-    #[x_kube(validation = Rule::new("!self.contains('/')")
-        .message(Message::Expression("'spec.bootstrap.discovery.etcd.token is ' + self + ': must not contain a slash'".into()))
-        .reason(Reason::FieldValueInvalid))]
-    pub token: String,
-}
-
-/// An operator-managed discovery service.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-pub struct OwnDiscovery {}
-
-/// Bootstrap from DNS SRV records. Exactly one field is set.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.domain) || has(self.own)")
-    .message("spec.bootstrap.srv is empty: set exactly one of domain and own, such as own: {}")
-    .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.domain) || !has(self.own)")
-    .message("spec.bootstrap.srv sets domain and own: set exactly one of domain and own")
-    .reason(Reason::FieldValueInvalid))]
-pub struct SrvBootstrap {
-    /// Domain whose `_etcd-server._tcp.DOMAIN` records point to the members' peer ports. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?([.][A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?)*$')")
-        .message(Message::Expression("'spec.bootstrap.srv.domain is ' + self + ': must be a domain such as cluster.example.com'".into()))
-        .reason(Reason::FieldValueInvalid))]
-    pub domain: Option<String>,
-
-    /// Uses operator-managed records: the headless Service on Kubernetes, or a built-in DNS server in local
-    /// mode. Set it to `{}`. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub own: Option<OwnRecords>,
-}
-
-/// Operator-managed DNS SRV records.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-pub struct OwnRecords {}
-
-/// Settings for the member Pods.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct PodSettings {
-    /// CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because
-    /// unquoted fractions are rejected. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resources: Option<ResourceRequirements>,
-
-    /// Labels that a node must have to run a member. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    pub node_selector: BTreeMap<String, String>,
-
-    /// Node taints that the Pods tolerate. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32))]
-    pub tolerations: Vec<Toleration>,
-
-    /// Scheduling affinity of the Pods. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub affinity: Option<Affinity>,
-
-    /// How to spread the Pods. Defaults to a best-effort spread across nodes. Changing it triggers a rolling
-    /// update.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 8))]
-    pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-
-    /// PriorityClass of the Pods. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub priority_class_name: Option<String>,
-
-    /// Extra Pod labels. The operator's labels take precedence. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    pub labels: BTreeMap<String, String>,
-
-    /// Extra Pod annotations. The operator's annotations take precedence. Changing it triggers a rolling
-    /// update.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    pub annotations: BTreeMap<String, String>,
-
-    /// ServiceAccount of the Pods. Its token is never mounted. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub service_account_name: Option<String>,
-
-    /// Secrets for pulling the image. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 8))]
-    pub image_pull_secrets: Vec<LocalObjectReference>,
-
-    /// Extra environment variables for the server. Variables for flags that the operator sets, such as
-    /// `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64))]
-    #[x_kube(validation = Rule::new("!self.exists(variable, variable.name == 'ETCD_FORCE_NEW_CLUSTER')")
-        .message(Message::Expression("'spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: each member would start its own cluster; remove it and use spec.recovery after quorum loss'".into()))
-        .reason(Reason::FieldValueInvalid))]
-    pub env: Vec<EnvVar>,
-
-    /// Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or
-    /// data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32), inner(length(min = 1, max = 1024)))]
-    #[x_kube(validation = Rule::new("!self.exists(argument, argument.matches('^--?force-new-cluster(=|$)'))")
-        .message(Message::Expression("'spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'".into()))
-        .reason(Reason::FieldValueInvalid))]
-    pub extra_args: Vec<String>,
-}
-
-impl PodSettings {
-    /// Whether nothing was set.
-    pub fn is_default(&self) -> bool {
-        *self == PodSettings::default()
-    }
-}
-
 fn default_replicas() -> i32 {
     3
 }
@@ -636,6 +503,11 @@ impl Default for KvorumClusterSpec {
             membership: MembershipMode::default(),
             bootstrap: Bootstrap::default(),
             pod: PodSettings::default(),
+            service: None,
+            headless_service: None,
+            network_policy: None,
+            auth: None,
+            tls: None,
             paused: false,
             hibernate: false,
             deletion_protection: false,
@@ -667,7 +539,14 @@ impl Default for CorruptionCheck {
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: default_storage_size(), class_name: None, retention: Retention::default() }
+        Self {
+            size: default_storage_size(),
+            class_name: None,
+            quota: None,
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+            retention: Retention::default(),
+        }
     }
 }
 
@@ -702,11 +581,5 @@ impl Default for Recovery {
             source: None,
             max_automatic_per_hour: default_max_automatic_per_hour(),
         }
-    }
-}
-
-impl Default for Bootstrap {
-    fn default() -> Self {
-        Self { static_list: Some(StaticBootstrap {}), discovery: None, srv: None }
     }
 }

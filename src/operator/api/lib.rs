@@ -5,17 +5,37 @@
 
 #[doc(hidden)]
 pub mod admission;
+mod auth;
+mod backup;
+mod backup_schedule;
+mod bootstrap;
 mod cluster;
 mod condition;
 mod crds;
+mod network;
+mod pod;
+mod restore;
 mod status;
+mod store;
 #[cfg(test)]
 mod tests;
+mod tls;
 
+pub use auth::*;
+pub use backup::*;
+pub use backup_schedule::*;
+pub use bootstrap::*;
 pub use cluster::*;
 pub use condition::*;
+#[doc(hidden)]
+pub use crds::crd_yaml;
 pub use crds::{crds, crds_yaml};
+pub use network::*;
+pub use pod::*;
+pub use restore::*;
 pub use status::*;
+pub use store::*;
+pub use tls::*;
 
 /// The API group of all our kinds, and the prefix of our labels and annotations.
 pub const GROUP: &str = "kvorum.dev";

@@ -68,3 +68,12 @@ fn every_int32_is_bounded() {
     let level = &schema()["properties"]["spec"]["properties"]["featureLevel"];
     assert_eq!((level["minimum"].as_f64(), level["maximum"].as_f64()), (Some(0.0), Some(1.0)));
 }
+
+/// Client-side `kubectl apply` stores the JSON in an annotation, which is limited to 256 KiB.
+#[test]
+fn every_crd_is_well_below_the_annotation_limit() {
+    for crd in crds() {
+        let bytes = json!(crd).to_string().len();
+        assert!(bytes < 192 << 10, "{} has {bytes} bytes", crd.spec.names.kind);
+    }
+}

@@ -60,6 +60,9 @@ fn every_field_of_the_spec_says_how_it_changes() {
         "/recovery",
         "/autoCompaction",
         "/pod",
+        "/service",
+        "/headlessService",
+        "/networkPolicy",
         "/bootstrap",
         "/bootstrap/discovery",
         "/bootstrap/discovery/etcd",
@@ -94,7 +97,16 @@ fn strings_and_lists_of_ours_are_bounded() {
         "env",
         "imagePullSecrets",
         "additionalProperties",
+        "securityContext",
+        "containerSecurityContext",
+        "initContainers",
+        "sidecars",
+        "volumes",
+        "volumeMounts",
+        "clients.items",
+        "metrics.items",
     ];
+    let mut unbounded = Vec::new();
     each(root, "", &mut |path, value| {
         if theirs.iter().any(|theirs| path.contains(theirs)) || value.get("enum").is_some() {
             return;
@@ -105,8 +117,9 @@ fn strings_and_lists_of_ours_are_bounded() {
             Some("integer") if path.starts_with(".spec") => value.get("maximum").is_some(),
             _ => true,
         };
-        assert!(bounded, "{path}");
+        unbounded.extend((!bounded).then(|| path.to_owned()));
     });
+    assert!(unbounded.is_empty(), "{unbounded:?}");
     assert_eq!(root["spec"]["properties"]["replicas"]["maximum"], f64::from(REPLICAS_MAX));
 }
 

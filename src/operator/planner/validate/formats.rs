@@ -16,6 +16,9 @@ pub(super) fn check(spec: &KvorumClusterSpec) -> Vec<String> {
     if quantity(size).is_none() {
         errors.push(format!("spec.storage.size is {size}: must be a quantity such as 8Gi"));
     }
+    if let Some(quota) = spec.storage.quota.as_ref().filter(|quota| quantity(quota).is_none()) {
+        errors.push(format!("spec.storage.quota is {quota}: must be a quantity such as 2Gi"));
+    }
     errors
 }
 

@@ -38,9 +38,10 @@ fn find_cluster(text: &str) -> Result<Node, String> {
         ));
     }
     // Matching the group too lets the schema check report a misspelled kind.
-    objects.retain(|object| {
-        field(object, "kind") == "KvorumCluster"
-            || field(object, "apiVersion").split('/').next() == Some(GROUP)
+    objects.retain(|object| match field(object, "kind") {
+        "KvorumCluster" => true,
+        "KvorumBackup" | "KvorumBackupSchedule" => false,
+        _ => field(object, "apiVersion").split('/').next() == Some(GROUP),
     });
     match objects.as_slice() {
         [] => Err("the manifest contains no KvorumCluster".to_owned()),

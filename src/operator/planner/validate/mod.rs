@@ -61,7 +61,9 @@ pub(super) fn as_valid(observed: &Observed) -> Validated {
         replicas: usize::try_from(spec.replicas).unwrap_or_default(),
         paused: spec.paused,
         retention: spec.storage.retention.clone(),
-        settings: Settings::of(spec),
+        settings: Settings::of(spec)
+            .with_tls(crate::tls::staged(observed))
+            .with_credentials(crate::auth::members_need_credentials(observed)),
         spec: spec.clone(),
     }
 }
@@ -88,5 +90,7 @@ pub fn document(text: &str, old: Option<&KvorumClusterSpec>) -> Result<KvorumClu
 
 #[cfg(test)]
 mod api_tests;
+#[cfg(test)]
+mod platform_tests;
 #[cfg(test)]
 mod tests;

@@ -70,7 +70,7 @@ fn unknown_fields_are_refused_at_every_depth() {
     let said = said_of(&with(json!({ "replica": 3 })));
     assert_eq!(said.len(), 1);
     assert!(
-        said[0].starts_with("spec.replica is unknown: valid fields are autoCompaction, bootstrap,"),
+        said[0].starts_with("spec.replica is unknown: valid fields are auth, autoCompaction, bootstrap,"),
         "{said:?}"
     );
     let said = said_of(&with(json!({ "timing": { "electionMs": 1000 } })));
@@ -160,16 +160,12 @@ fn ruled() -> Vec<(Option<Value>, Value, Option<&'static str>)> {
         (
             None,
             args(&["--peer-auto-tls"]),
-            Some(
-                "spec.pod.extraArgs contains --peer-auto-tls: managed members use http URLs, so traffic would stay unencrypted; remove it",
-            ),
+            Some("spec.pod.extraArgs contains --peer-auto-tls: remove it and set spec.tls instead"),
         ),
         (
             None,
             env("ETCD_CERT_FILE"),
-            Some(
-                "spec.pod.env sets ETCD_CERT_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it",
-            ),
+            Some("spec.pod.env sets ETCD_CERT_FILE: remove it and set spec.tls instead"),
         ),
         (Some(env("ETCD_NAME")), env("ETCD_NAME"), None),
         (

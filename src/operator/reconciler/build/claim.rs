@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::metadata::update_claim;
 use super::{MEMBER_LABEL, annotations_of, labels};
 use crate::names::MemberName;
 use crate::observed::DiskMark;
@@ -41,14 +42,16 @@ pub fn claim(validated: &Validated, member: &MemberName, mark: &DiskMark) -> Per
     let mut annotations = annotations_of(mark);
     annotations.extend(prune_protection(&annotations));
     annotations.extend(storage.class_name.clone().map(|class| (REQUESTED_CLASS.to_owned(), class)));
+    let mut metadata = ObjectMeta {
+        name: Some(member.to_string()),
+        namespace: Some(validated.namespace.clone()),
+        labels: Some(labels),
+        annotations: Some(annotations),
+        ..ObjectMeta::default()
+    };
+    update_claim(&mut metadata, &validated.spec);
     PersistentVolumeClaim {
-        metadata: ObjectMeta {
-            name: Some(member.to_string()),
-            namespace: Some(validated.namespace.clone()),
-            labels: Some(labels),
-            annotations: Some(annotations),
-            ..ObjectMeta::default()
-        },
+        metadata,
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: storage.class_name.clone(),

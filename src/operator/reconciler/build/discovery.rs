@@ -7,13 +7,13 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::pod::{Image, SETTINGS, in_container, in_pod, port, some_list, some_map};
-use super::{DISCOVERY, labels, map, owned};
+use super::pod::{Image, SETTINGS, port, some_list, some_map};
+use super::{DISCOVERY, container_security_context, labels, map, owned, pod_security_context};
 use crate::names::{DISCOVERY_PORT, discovery_name};
 use crate::validate::Validated;
 
 /// Label of the Pod; its value is the cluster's name. It has no other of ours: it is no member.
-const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";
+pub(super) const DISCOVERY_LABEL: &str = "kvorum.dev/discovery";
 
 const MOUNT: &str = "/var/lib/kvorum-discovery";
 
@@ -57,7 +57,7 @@ pub fn discovery_pod(validated: &Validated, token: &str, size: usize, image: &Im
             ..Volume::default()
         }]),
         restart_policy: Some("Always".to_owned()),
-        security_context: Some(in_pod()),
+        security_context: Some(pod_security_context(settings)),
         service_account_name: settings.service_account_name.clone(),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
@@ -99,7 +99,7 @@ fn container(validated: &Validated, token: &str, size: usize, image: &Image) -> 
             period_seconds: Some(1),
             ..Probe::default()
         }),
-        security_context: Some(in_container()),
+        security_context: Some(container_security_context(&validated.spec.pod)),
         ..Container::default()
     }
 }

@@ -15,6 +15,7 @@ const LEAVE: &str = "kvorum.dev/founding-leave";
 const EPOCH: &str = "kvorum.dev/epoch";
 const TOKEN: &str = "kvorum.dev/recovery-token";
 const QUARANTINED: &str = "kvorum.dev/quarantined";
+const TLS: &str = "kvorum.dev/tls";
 const RETIRED: &str = "kvorum.dev/retired";
 
 /// An annotation that is not what we write. It is never overlooked: a disk whose mark cannot be
@@ -47,6 +48,7 @@ pub fn every_annotation_of(mark: &DiskMark) -> BTreeMap<&'static str, Option<Str
         (EPOCH, (!mark.epoch.is_first()).then(|| mark.epoch.to_string())),
         (TOKEN, mark.token.clone()),
         (QUARANTINED, mark.quarantined.map(|since| since.to_string())),
+        (TLS, (!mark.tls.is_off()).then(|| format!("{:?}", mark.tls))),
         (RETIRED, mark.retired.then(|| "true".to_owned())),
     ])
 }
@@ -72,6 +74,10 @@ pub fn mark_of(annotations: &BTreeMap<String, String>) -> Result<Option<DiskMark
             .unwrap_or_default(),
         token: annotations.get(TOKEN).cloned(),
         quarantined: read(annotations, QUARANTINED, "a timestamp, or absent", |text| text.parse().ok())?,
+        tls: read(annotations, TLS, "Strict, Permissive, or absent", |text| {
+            serde_json::from_value(text.into()).ok()
+        })?
+        .unwrap_or_default(),
         retired: read(annotations, RETIRED, "true, or absent", only_true)?.unwrap_or_default(),
     }))
 }

@@ -5,13 +5,23 @@
 //! budget belong to the resource and go with it; claims belong to nobody and stay, because a
 //! cascade must never reach the data.
 
+pub(crate) mod access;
+pub(crate) mod backup;
 mod budget;
 mod claim;
+mod credentials;
+mod customize;
 mod discovery;
+pub(crate) mod import;
+pub(crate) mod helper;
 mod marks;
+pub(crate) mod metadata;
+mod network_policy;
 mod pod;
 mod quota;
 mod services;
+mod tls;
+pub(crate) mod store;
 
 use std::collections::BTreeMap;
 
@@ -20,18 +30,23 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, 
 pub use budget::budget;
 pub use claim::claim;
 pub(crate) use claim::{REQUESTED_CLASS, prune_protection};
+pub(crate) use customize::{container_security_context, pod_security_context};
 pub use discovery::{discovery_pod, discovery_service};
 pub use kvorum_planner::names::{CLUSTER_LABEL, selector};
 pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
+pub(crate) use network_policy::network_policies;
 pub(crate) use pod::pod_with_quota;
 pub use pod::{HOLDS, Image, LED_AWAY_SINCE, METRICS_PORT, SETTINGS, USER, led_away_since, pod};
 pub(crate) use quota::{Values, is_quota_outdated, quota_bytes};
 pub use services::{client_service, headless_service};
+pub(crate) use tls::secret_volume;
 
 use super::names::Addressing;
 use super::validate::Validated;
 use kvorum_api::{GROUP, VERSION};
 
+#[cfg(test)]
+mod helper_tests;
 #[cfg(test)]
 mod tests;
 
@@ -77,7 +92,7 @@ pub fn client_name(cluster: &str) -> String {
     format!("{cluster}-client")
 }
 
-fn labels(cluster: &str) -> BTreeMap<String, String> {
+pub(crate) fn labels(cluster: &str) -> BTreeMap<String, String> {
     let pairs = [
         ("app.kubernetes.io/name", "kvorum"),
         ("app.kubernetes.io/instance", cluster),

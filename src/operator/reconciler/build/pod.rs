@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Capabilities, Container, ContainerPort, HTTPGetAction, Lifecycle, LifecycleHandler,
-    PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, Probe, SeccompProfile,
-    SecurityContext, SleepAction, TopologySpreadConstraint, Volume, VolumeMount,
+    Container, ContainerPort, HTTPGetAction, Lifecycle, LifecycleHandler, PersistentVolumeClaimVolumeSource,
+    Pod, PodSpec, Probe, SleepAction, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use super::metadata::update_pod;
 use super::quota::{Values, quota_bytes};
 use super::{
-    CLUSTER_LABEL, LEARNER, LEAVING, MEMBER, MEMBER_LABEL, ROLE_LABEL, VOTER, addressing, headless_name,
-    labels, match_labels, owned,
+    LEARNER, LEAVING, MEMBER, MEMBER_LABEL, ROLE_LABEL, VOTER, addressing, container_security_context,
+    customize, headless_name, labels, owned, pod_security_context,
 };
 use crate::arguments::{Place, arguments, environment};
 use crate::names::{CLIENT_PORT, PEER_PORT};
@@ -33,6 +33,8 @@ pub const HOLDS: &str = "kvorum.dev/holds";
 
 /// The annotation of a leaving member's Pod that tells since when it has that role.
 pub const LED_AWAY_SINCE: &str = "kvorum.dev/led-away-since";
+
+pub(super) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// Where the disk is mounted. The data lie in a folder below, since file systems have folders of
 /// their own at the top.
@@ -67,14 +69,19 @@ pub(crate) fn pod_with_quota(
 ) -> Pod {
     let settings = &validated.spec.pod;
     let mut metadata = owned(launch.member.to_string(), validated, pod_labels(validated, launch));
-    let mut annotations = settings.annotations.clone();
+    let mut annotations = BTreeMap::new();
     annotations.insert(SETTINGS.to_owned(), launch.settings.to_text());
     if launch.hold {
         annotations.insert(HOLDS.to_owned(), "true".to_owned());
     }
-    annotations.insert("kubectl.kubernetes.io/default-container".to_owned(), MEMBER.to_owned());
+    annotations.insert(DEFAULT_CONTAINER.to_owned(), MEMBER.to_owned());
     metadata.annotations = Some(annotations);
-    Pod { metadata, spec: Some(pod_spec(validated, launch, image, quota)), status: None }
+    update_pod(&mut metadata, &validated.spec);
+    let mut pod = Pod { metadata, spec: Some(pod_spec(validated, launch, image, quota)), status: None };
+    super::credentials::mount_hashes(&mut pod, launch);
+    super::tls::mount_certificates(&mut pod, launch);
+    customize::add_extras(&mut pod, settings);
+    pod
 }
 
 /// Since when clients are led to others than this Pod; `None` while they are led to it.
@@ -85,8 +92,7 @@ pub fn led_away_since(pod: &Pod) -> Option<jiff::Timestamp> {
 }
 
 fn pod_labels(validated: &Validated, launch: &Launch) -> BTreeMap<String, String> {
-    let mut all = validated.spec.pod.labels.clone();
-    all.extend(labels(&validated.name));
+    let mut all = labels(&validated.name);
     // A voter that comes back counts at once; everybody else when the cluster says so.
     let votes = launch.mark.voters.contains(&launch.member.ordinal());
     all.insert(ROLE_LABEL.to_owned(), if votes { VOTER } else { LEARNER }.to_owned());
@@ -111,14 +117,14 @@ fn pod_spec(validated: &Validated, launch: &Launch, image: &Image, quota: Option
         }]),
         restart_policy: Some("Always".to_owned()),
         termination_grace_period_seconds: Some(GRACE_SECONDS),
-        security_context: Some(in_pod()),
+        security_context: Some(pod_security_context(settings)),
         service_account_name: settings.service_account_name.clone(),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         node_selector: some_map(&settings.node_selector),
         tolerations: some_list(&settings.tolerations),
-        affinity: settings.affinity.clone(),
-        topology_spread_constraints: Some(spread(validated)),
+        affinity: customize::affinity(&validated.name, settings),
+        topology_spread_constraints: Some(customize::spread(&validated.name, settings)),
         priority_class_name: settings.priority_class_name.clone(),
         image_pull_secrets: some_list(&settings.image_pull_secrets),
         ..PodSpec::default()
@@ -159,7 +165,7 @@ fn container(validated: &Validated, launch: &Launch, image: &Image, quota: Optio
         // Nobody is led to a member before this has been answered, so it is answered in the moment in which the
         // member is ready. To ask more often would cost more than to run a member that has nothing to do.
         readiness_probe: Some(probe("/readyz?wait=4s", 5, 2)),
-        security_context: Some(in_container()),
+        security_context: Some(container_security_context(settings)),
         // Why it ended is in the last line of its log, and the operator tells it.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         ..Container::default()
@@ -174,47 +180,11 @@ fn serve_on() -> Lifecycle {
     Lifecycle { pre_stop: Some(sleep), ..Lifecycle::default() }
 }
 
-/// What any Pod of ours may: as little as there is.
-pub(super) fn in_pod() -> PodSecurityContext {
-    PodSecurityContext {
-        run_as_non_root: Some(true),
-        run_as_user: Some(USER),
-        run_as_group: Some(USER),
-        fs_group: Some(USER),
-        fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-        seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), localhost_profile: None }),
-        ..PodSecurityContext::default()
-    }
-}
-
-pub(super) fn in_container() -> SecurityContext {
-    SecurityContext {
-        allow_privilege_escalation: Some(false),
-        read_only_root_filesystem: Some(true),
-        capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
-        ..SecurityContext::default()
-    }
-}
-
-/// The user's constraints, else softly over nodes: a cluster on too few nodes is better than none.
-fn spread(validated: &Validated) -> Vec<TopologySpreadConstraint> {
-    let wanted = &validated.spec.pod.topology_spread_constraints;
-    if !wanted.is_empty() {
-        return wanted.clone();
-    }
-    vec![TopologySpreadConstraint {
-        max_skew: 1,
-        topology_key: "kubernetes.io/hostname".to_owned(),
-        when_unsatisfiable: "ScheduleAnyway".to_owned(),
-        label_selector: Some(match_labels(&[(CLUSTER_LABEL, &validated.name)])),
-        ..TopologySpreadConstraint::default()
-    }]
-}
-
 fn place(quota_bytes: Option<u64>) -> Place {
     Place {
         quota_bytes,
         data: format!("{MOUNT}/data"),
+        secrets: super::tls::SECRETS_DIRECTORY.to_owned(),
         listen_on: Some("0.0.0.0".to_owned()),
         metrics_url: Some(format!("http://0.0.0.0:{METRICS_PORT}")),
     }

@@ -1,43 +1,81 @@
 //! How members find each other, and how clients find members.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
+use serde::Serialize;
+use serde_json::json;
 
-use super::{CLUSTER_LABEL, METRICS_PORT, ROLE_LABEL, VOTER, client_name, headless_name, labels, map, owned};
+use super::pod::some_list;
+use super::{
+    CLUSTER_LABEL, METRICS_PORT, ROLE_LABEL, SETTINGS, VOTER, client_name, headless_name, labels, map, owned,
+};
 use crate::names::{CLIENT_PORT, PEER_PORT};
 use crate::validate::Validated;
 
 /// Gives each member the name `MEMBER.SERVICE.NAMESPACE.svc`, also before it is ready: members
 /// become ready by talking to each other. By the names of its ports DNS has SRV records of the members,
-/// `_etcd-server._tcp` and `_etcd-client._tcp`.
+/// `_etcd-server._tcp` and `_etcd-client._tcp`, with the suffix `-ssl` once TLS is enforced.
 pub fn headless_service(validated: &Validated) -> Service {
+    let ssl = if validated.settings.tls().mode == crate::tls::TlsMode::Strict { "-ssl" } else { "" };
     let spec = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
         publish_not_ready_addresses: Some(true),
         selector: Some(map(&[(CLUSTER_LABEL, &validated.name)])),
         ports: Some(vec![
-            port("etcd-client", "client", CLIENT_PORT),
-            port("etcd-server", "peer", PEER_PORT),
+            port(&format!("etcd-client{ssl}"), "client", CLIENT_PORT),
+            port(&format!("etcd-server{ssl}"), "peer", PEER_PORT),
             port("metrics", "metrics", METRICS_PORT),
         ]),
         ..ServiceSpec::default()
     };
-    service(headless_name(&validated.name), validated, spec)
+    let mut service = service(headless_name(&validated.name), validated, spec);
+    if let Some(settings) = &validated.spec.headless_service {
+        customize(&mut service, settings, &settings.labels, &settings.annotations);
+    }
+    service
 }
 
-/// One address for clients, behind which are the voters that are ready and stay.
+/// Builds the client Service, which routes to ready voters that are not being removed.
 pub fn client_service(validated: &Validated) -> Service {
+    let settings = validated.spec.service.clone().unwrap_or_default();
     let spec = ServiceSpec {
-        type_: Some("ClusterIP".to_owned()),
+        type_: Some(format!("{:?}", settings.kind)),
         selector: Some(map(&[(CLUSTER_LABEL, &validated.name), (ROLE_LABEL, VOTER)])),
-        ports: Some(vec![port("client", "client", CLIENT_PORT)]),
+        ports: Some(vec![ServicePort {
+            node_port: settings.node_port,
+            ..port("client", "client", CLIENT_PORT)
+        }]),
+        external_traffic_policy: settings.external_traffic_policy.map(|policy| format!("{policy:?}")),
+        load_balancer_class: settings.load_balancer_class.clone(),
+        load_balancer_source_ranges: some_list(&settings.load_balancer_source_ranges),
         ..ServiceSpec::default()
     };
-    service(client_name(&validated.name), validated, spec)
+    let mut service = service(client_name(&validated.name), validated, spec);
+    if validated.spec.service.is_some() {
+        customize(&mut service, &settings, &settings.labels, &settings.annotations);
+    }
+    service
 }
 
 fn service(name: String, validated: &Validated, spec: ServiceSpec) -> Service {
     Service { metadata: owned(name, validated, labels(&validated.name)), spec: Some(spec), status: None }
+}
+
+/// Adds the user's metadata. The settings are recorded so that removing one counts as drift. Server-side apply
+/// then deletes what the operator no longer sets.
+fn customize(
+    service: &mut Service,
+    settings: &impl Serialize,
+    labels: &BTreeMap<String, String>,
+    annotations: &BTreeMap<String, String>,
+) {
+    let own_labels = std::mem::replace(service.labels_mut(), labels.clone());
+    service.labels_mut().extend(own_labels);
+    service.annotations_mut().clone_from(annotations);
+    service.annotations_mut().insert(SETTINGS.to_owned(), json!(settings).to_string());
 }
 
 fn port(name: &str, target: &str, number: u16) -> ServicePort {

@@ -51,6 +51,7 @@ fn mark() -> DiskMark {
         token: None,
         quarantined: None,
         retired: false,
+        tls: Default::default(),
     }
 }
 

@@ -1,0 +1,98 @@
+//! Applies security contexts, scheduling defaults, extra containers and volumes from `spec.pod`.
+//!
+//! Defaults are not part of the rolling settings, so a new default applies when a Pod is next created.
+
+use k8s_openapi::api::core::v1::{
+    Affinity, Capabilities, Container, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext,
+    SeccompProfile, SecurityContext, TopologySpreadConstraint, WeightedPodAffinityTerm,
+};
+use kvorum_api::PodSettings;
+
+use super::pod::some_list;
+use super::{CLUSTER_LABEL, USER, match_labels};
+
+const NODE: &str = "kubernetes.io/hostname";
+const ZONE: &str = "topology.kubernetes.io/zone";
+
+/// Returns the security context of all Pods of a cluster. The defaults meet the restricted Pod Security Standard.
+pub(crate) fn pod_security_context(settings: &PodSettings) -> PodSecurityContext {
+    let mut context = settings.security_context.clone().unwrap_or_else(|| PodSecurityContext {
+        run_as_user: Some(USER),
+        run_as_group: Some(USER),
+        fs_group: Some(USER),
+        ..PodSecurityContext::default()
+    });
+    context.run_as_non_root.get_or_insert(true);
+    context.fs_group_change_policy.get_or_insert_with(|| "OnRootMismatch".to_owned());
+    context.seccomp_profile.get_or_insert_with(|| SeccompProfile {
+        type_: "RuntimeDefault".to_owned(),
+        localhost_profile: None,
+    });
+    context
+}
+
+/// Returns the security context of containers that do not have their own.
+pub(crate) fn container_security_context(settings: &PodSettings) -> SecurityContext {
+    let mut context = settings.container_security_context.clone().unwrap_or_default();
+    context.allow_privilege_escalation.get_or_insert(false);
+    context.read_only_root_filesystem.get_or_insert(true);
+    context
+        .capabilities
+        .get_or_insert_with(Capabilities::default)
+        .drop
+        .get_or_insert_with(|| vec!["ALL".to_owned()]);
+    context
+}
+
+/// Returns the user's constraints, or a best-effort spread across nodes.
+pub(super) fn spread(cluster: &str, settings: &PodSettings) -> Vec<TopologySpreadConstraint> {
+    some_list(&settings.topology_spread_constraints).unwrap_or_else(|| {
+        vec![TopologySpreadConstraint {
+            max_skew: 1,
+            topology_key: NODE.to_owned(),
+            when_unsatisfiable: "ScheduleAnyway".to_owned(),
+            label_selector: Some(match_labels(&[(CLUSTER_LABEL, cluster)])),
+            ..TopologySpreadConstraint::default()
+        }]
+    })
+}
+
+/// Adds a preference for other zones, unless the user has own preferences about neighboring Pods.
+///
+/// This is not a second spread constraint, because the scheduler scores only nodes that have the keys of all
+/// constraints. Nodes without a zone label would lose the spread across nodes.
+pub(super) fn affinity(cluster: &str, settings: &PodSettings) -> Option<Affinity> {
+    let mut affinity = settings.affinity.clone().unwrap_or_default();
+    if !settings.topology_spread_constraints.is_empty() || affinity.pod_affinity.is_some() {
+        return settings.affinity.clone();
+    }
+    let avoid = |key: &str, weight| WeightedPodAffinityTerm {
+        weight,
+        pod_affinity_term: PodAffinityTerm {
+            topology_key: key.to_owned(),
+            label_selector: Some(match_labels(&[(CLUSTER_LABEL, cluster)])),
+            ..PodAffinityTerm::default()
+        },
+    };
+    let anti_affinity = affinity.pod_anti_affinity.get_or_insert_with(PodAntiAffinity::default);
+    // Sharing a node is worse than sharing a zone.
+    anti_affinity
+        .preferred_during_scheduling_ignored_during_execution
+        .get_or_insert_with(|| vec![avoid(NODE, 100), avoid(ZONE, 50)]);
+    Some(affinity)
+}
+
+/// Adds the user's containers, volumes and mounts to a member's Pod.
+pub(super) fn add_extras(pod: &mut Pod, settings: &PodSettings) {
+    let Some(spec) = &mut pod.spec else { return };
+    let sidecars = settings
+        .sidecars
+        .iter()
+        .map(|sidecar| Container { restart_policy: Some("Always".to_owned()), ..sidecar.clone() });
+    for mut container in settings.init_containers.iter().cloned().chain(sidecars) {
+        container.security_context.get_or_insert_with(|| container_security_context(settings));
+        spec.init_containers.get_or_insert_default().push(container);
+    }
+    spec.volumes.get_or_insert_default().extend_from_slice(&settings.volumes);
+    spec.containers[0].volume_mounts.get_or_insert_default().extend_from_slice(&settings.volume_mounts);
+}

@@ -1,0 +1,126 @@
+//! The user's labels and annotations on Pods and PVCs, updated in place by a three-way merge.
+//!
+//! Each object records what was last applied to it. Only the difference between that record and the spec is
+//! written, so entries that others add or rewrite stay, and the operator never fights a mutating webhook.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kvorum_api::KvorumClusterSpec;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::pod::DEFAULT_CONTAINER;
+use super::{HOLDS, LED_AWAY_SINCE, MEMBER_LABEL, ROLE_LABEL, SETTINGS, labels, prune_protection};
+
+type Entries = BTreeMap<String, String>;
+
+/// The annotation that holds the last applied [`CustomMetadata`] as JSON.
+const LAST_APPLIED: &str = "kvorum.dev/applied-metadata";
+
+/// Without it, Cluster Autoscaler keeps every node that runs a Pod of a custom controller.
+const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+
+/// Labels and annotations from the spec, without the keys that the operator uses.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct CustomMetadata {
+    #[serde(skip_serializing_if = "Entries::is_empty")]
+    labels: Entries,
+    #[serde(skip_serializing_if = "Entries::is_empty")]
+    annotations: Entries,
+}
+
+impl CustomMetadata {
+    fn new(mut custom_labels: Entries, mut annotations: Entries) -> Self {
+        let common = labels("");
+        custom_labels.retain(|key, _| !common.contains_key(key) && key != ROLE_LABEL && key != MEMBER_LABEL);
+        let reserved = [SETTINGS, HOLDS, LED_AWAY_SINCE, DEFAULT_CONTAINER, LAST_APPLIED];
+        annotations.retain(|key, _| !reserved.contains(&key.as_str()));
+        Self { labels: custom_labels, annotations }
+    }
+
+    /// Kvorum 0.1 recorded a Pod's labels and annotations among its rolling settings.
+    fn last_applied(metadata: &ObjectMeta) -> Self {
+        if let Some(record) = annotation(metadata, LAST_APPLIED) {
+            return serde_json::from_str(record).unwrap_or_default();
+        }
+        let parse = |text: Option<&String>| -> Entries {
+            text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        };
+        let settings = parse(annotation(metadata, SETTINGS));
+        Self::new(parse(settings.get("spec.pod.labels")), parse(settings.get("spec.pod.annotations")))
+    }
+
+    /// Returns whether anything changed.
+    fn apply(&self, metadata: &mut ObjectMeta) -> bool {
+        let previous = Self::last_applied(metadata);
+        if previous == *self {
+            return false;
+        }
+        merge(metadata.labels.get_or_insert_default(), &previous.labels, &self.labels);
+        let annotations = metadata.annotations.get_or_insert_default();
+        merge(annotations, &previous.annotations, &self.annotations);
+        annotations.insert(LAST_APPLIED.to_owned(), json!(self).to_string());
+        true
+    }
+}
+
+/// Applies `spec.pod.labels` and `spec.pod.annotations`.
+pub(crate) fn update_pod(metadata: &mut ObjectMeta, spec: &KvorumClusterSpec) {
+    let mut desired = CustomMetadata::new(spec.pod.labels.clone(), spec.pod.annotations.clone());
+    let is_set_by_others = annotation(metadata, SAFE_TO_EVICT).is_some()
+        && !CustomMetadata::last_applied(metadata).annotations.contains_key(SAFE_TO_EVICT);
+    // A smaller cluster is unavailable while a member is evicted.
+    if spec.replicas >= 3 && !is_set_by_others {
+        desired.annotations.entry(SAFE_TO_EVICT.to_owned()).or_insert_with(|| "true".to_owned());
+    }
+    desired.apply(metadata);
+}
+
+/// Applies `spec.storage.labels` and `spec.storage.annotations`.
+pub(crate) fn update_claim(metadata: &mut ObjectMeta, spec: &KvorumClusterSpec) {
+    let mut desired = CustomMetadata::new(spec.storage.labels.clone(), spec.storage.annotations.clone());
+    // These annotations identify the data on the volume.
+    desired.annotations.retain(|key, _| !key.starts_with("kvorum.dev/"));
+    if desired.apply(metadata) {
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.extend(prune_protection(annotations));
+    }
+}
+
+/// Returns a JSON merge patch with the changes that `update` makes to `live`, if there are any.
+pub(crate) fn patch(live: &ObjectMeta, update: impl FnOnce(&mut ObjectMeta)) -> Option<Value> {
+    let mut updated = live.clone();
+    update(&mut updated);
+    (updated != *live).then(|| {
+        json!({ "metadata": {
+            "uid": live.uid,
+            "labels": changes(live.labels.as_ref(), updated.labels.as_ref()),
+            "annotations": changes(live.annotations.as_ref(), updated.annotations.as_ref()),
+        } })
+    })
+}
+
+fn merge(live: &mut Entries, previous: &Entries, desired: &Entries) {
+    for (key, value) in changes(Some(previous), Some(desired)) {
+        match value {
+            Some(value) => live.insert(key.clone(), value.clone()),
+            None => live.remove(key),
+        };
+    }
+}
+
+/// Returns the new value of each key that differs. A removed key maps to `None`.
+fn changes<'a>(
+    old: Option<&'a Entries>,
+    new: Option<&'a Entries>,
+) -> BTreeMap<&'a String, Option<&'a String>> {
+    let keys = old.into_iter().chain(new).flat_map(Entries::keys);
+    let entries = keys.map(|key| (key, new.and_then(|new| new.get(key))));
+    entries.filter(|(key, value)| old.and_then(|old| old.get(*key)) != *value).collect()
+}
+
+fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a String> {
+    metadata.annotations.as_ref()?.get(key)
+}

@@ -1,0 +1,84 @@
+//! Explains how an init container, a sidecar or an extra volume keeps a member's Pod from becoming ready.
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use kube::ResourceExt;
+
+use super::observe::{HOPELESS, waiting};
+use crate::observed::ProcessState;
+
+/// Returns the state of a scheduled Pod that waits for one of these before it can start the server.
+pub(super) fn startup_state(pod: &Pod) -> Option<ProcessState> {
+    if let Some(container) = first_unready(pod) {
+        if let Some(problem) = failure(container) {
+            return Some(ProcessState::Failing { detail: describe(pod, container, &problem) });
+        }
+        if is_running(container) {
+            return Some(ProcessState::Starting {
+                detail: describe(pod, container, "is still initializing"),
+            });
+        }
+    }
+    missing_volumes(pod).map(|detail| ProcessState::Starting { detail })
+}
+
+/// Describes a sidecar that keeps a running Pod out of the client Service.
+pub(super) fn unready_sidecar(pod: &Pod) -> Option<String> {
+    let container = first_unready(pod)?;
+    Some(describe(pod, container, failure(container).as_deref().unwrap_or("is not ready")))
+}
+
+/// An init container counts as ready once it has succeeded.
+fn first_unready(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.as_ref()?.init_container_statuses.iter().flatten().find(|container| !container.ready)
+}
+
+fn is_running(container: &ContainerStatus) -> bool {
+    container.state.as_ref().is_some_and(|state| state.running.is_some())
+}
+
+/// The result is the same in every phase of a crash loop. It omits the container's output, which may be secret.
+fn failure(container: &ContainerStatus) -> Option<String> {
+    let mut states = container.state.iter().chain(&container.last_state);
+    if let Some(exit) = states.find_map(|state| state.terminated.as_ref()) {
+        return Some(format!(
+            "exited with code {} ({})",
+            exit.exit_code,
+            exit.reason.as_deref().unwrap_or("Error")
+        ));
+    }
+    let (reason, detail) = waiting(Some(container))?;
+    HOPELESS.contains(&reason).then(|| format!("cannot start ({detail})"))
+}
+
+fn describe(pod: &Pod, status: &ContainerStatus, problem: &str) -> String {
+    let mut containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let is_sidecar = containers.any(|container| {
+        container.name == status.name && container.restart_policy.as_deref() == Some("Always")
+    });
+    let field = if is_sidecar { "sidecars" } else { "initContainers" };
+    format!("container {} {problem}; check its log and spec.pod.{field}", status.name)
+}
+
+/// The kubelet reports a failed mount only in an event, so this names the objects that the Pod needs.
+fn missing_volumes(pod: &Pod) -> Option<String> {
+    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    conditions
+        .find(|condition| condition.type_ == "PodReadyToStartContainers" && condition.status == "False")?;
+    let volumes = pod.spec.as_ref()?.volumes.iter().flatten();
+    let extra = volumes.filter(|volume| volume.name != "data" && !volume.name.starts_with("kvorum-"));
+    let sources: Vec<_> = extra
+        .filter(|volume| volume.empty_dir.is_none())
+        .map(|volume| match (&volume.config_map, &volume.secret) {
+            (Some(source), _) => format!("ConfigMap {}", source.name),
+            (_, Some(source)) => format!("Secret {}", source.secret_name.as_deref().unwrap_or_default()),
+            _ => volume.name.clone(),
+        })
+        .collect();
+    (!sources.is_empty()).then(|| {
+        format!(
+            "mounting volumes; if this lasts, check spec.pod.volumes ({}) and the events of Pod {}",
+            sources.join(", "),
+            pod.name_any()
+        )
+    })
+}
