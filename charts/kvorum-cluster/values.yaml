@@ -1,12 +1,26 @@
 # Default values. Empty values are omitted from the KvorumCluster, so its own defaults apply.
-# See `kubectl explain kvorumcluster.spec` for each field.
+# See `kubectl explain kvorumcluster.spec` for each field, and values-production.yaml for an example.
 
 # Cluster name. Defaults to the release name.
 nameOverride: ""
 labels: {}
 annotations: {}
 
-replicas: 3
+# null creates 3 members, and upgrades keep the current size, so you can use `kubectl scale`.
+replicas: null
+
+# Each is off if null. {} enables it with its defaults; on the command line, use --set-json 'tls={}'.
+tls: null
+auth: null
+networkPolicy: null
+
+# The spec of a KvorumBackupSchedule for this cluster, without clusterName. Needs schedule and store.
+backupSchedule: null
+
+# Type, labels and annotations of the client Service. See spec.service.
+service: null
+# Labels and annotations of the headless Service.
+headlessService: null
 
 # Server image. Defaults to the operator's server image.
 image: ""
@@ -37,6 +51,11 @@ storage:
   size: 5Gi
   # Defaults to the default StorageClass. Changing it replaces the members one at a time.
   className: ""
+  # Space quota, at most half of size. Defaults to a value derived from size.
+  quota: ""
+  # For the PVCs.
+  labels: {}
+  annotations: {}
   retention:
     # Retain or Delete
     onDelete: Retain
@@ -56,10 +75,12 @@ recovery: {}
 membership: Managed
 
 # How the initial members discover each other. See spec.bootstrap. Defaults to static. Immutable.
+# Also restores a backup (restore) or migrates from etcd (migrate).
 # bootstrap: {discovery: {service: {}}}
 bootstrap: {}
 
-# resources, nodeSelector, tolerations, affinity, env, extraArgs and so on, as in spec.pod
+# resources, nodeSelector, tolerations, affinity, env, sidecars and so on, as in spec.pod
+# On OpenShift: pod: {securityContext: {}}
 pod: {}
 
 paused: false
@@ -67,5 +88,5 @@ paused: false
 # Stop all members and keep their PVCs.
 hibernate: false
 
-# Make the API server reject deletion of the cluster.
-deletionProtection: false
+# Make the API server reject deletion of the cluster. null starts with false, and upgrades keep the current value.
+deletionProtection: null

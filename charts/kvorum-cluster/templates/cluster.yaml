@@ -1,18 +1,25 @@
 apiVersion: kvorum.dev/v1alpha1
 kind: KvorumCluster
-metadata:
-  name: {{ default .Release.Name .Values.nameOverride }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- $chart := printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-    {{- $defaults := dict "helm.sh/chart" $chart "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/managed-by" .Release.Service }}
-    {{- mergeOverwrite $defaults (default dict .Values.labels) | toYaml | nindent 4 }}
-  {{- with .Values.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+{{ include "kvorum-cluster.metadata" . }}
 spec:
-  replicas: {{ .Values.replicas }}
+  {{- /* If unset, these keep their live values. Omitting them would reset them in a client-side upgrade. */}}
+  {{- $live := dict }}
+  {{- if .Release.IsUpgrade }}
+  {{- $live = (lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-cluster.name" .)).spec | default dict }}
+  {{- end }}
+  {{- range $field := list "replicas" "deletionProtection" }}
+  {{- if not (kindIs "invalid" (index $.Values $field)) }}
+  {{ $field }}: {{ index $.Values $field }}
+  {{- else if hasKey $live $field }}
+  {{ $field }}: {{ index $live $field }}
+  {{- end }}
+  {{- end }}
+  {{- /* "with" would skip {}, which enables a feature with its defaults. */}}
+  {{- range $field := list "tls" "auth" "networkPolicy" "service" "headlessService" }}
+  {{- if kindIs "map" (index $.Values $field) }}
+  {{- pick $.Values $field | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
   {{- with .Values.image }}
   image: {{ . }}
   {{- end }}
@@ -31,8 +38,10 @@ spec:
     {{- toYaml .Values.corruptionCheck | nindent 4 }}
   storage:
     size: {{ .Values.storage.size | quote }}
-    {{- with .Values.storage.className }}
-    className: {{ . | quote }}
+    {{- range $field, $value := pick .Values.storage "className" "quota" "labels" "annotations" }}
+    {{- if $value }}
+    {{- dict $field $value | toYaml | nindent 4 }}
+    {{- end }}
     {{- end }}
     retention:
       {{- toYaml .Values.storage.retention | nindent 6 }}
@@ -53,4 +62,3 @@ spec:
   {{- end }}
   paused: {{ .Values.paused }}
   hibernate: {{ .Values.hibernate }}
-  deletionProtection: {{ .Values.deletionProtection }}

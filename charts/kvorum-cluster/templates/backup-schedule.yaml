@@ -1,0 +1,8 @@
+{{- with .Values.backupSchedule }}
+apiVersion: kvorum.dev/v1alpha1
+kind: KvorumBackupSchedule
+{{ include "kvorum-cluster.metadata" $ }}
+spec:
+  clusterName: {{ include "kvorum-cluster.name" $ | quote }}
+  {{- toYaml . | nindent 2 }}
+{{- end }}

@@ -1,0 +1,47 @@
+# TLS, authentication, a NetworkPolicy and backups. Set your bucket and create the Secret s3-credentials first.
+# See docs/production.md.
+deletionProtection: true
+# The operator runs the CAs and renews the certificates.
+tls: {}
+auth:
+  users:
+  - name: app
+    roles: [app]
+  roles:
+  - name: app
+    permissions:
+    - access: ReadWrite
+      prefix: /app/
+networkPolicy:
+  clients:
+  - podSelector:
+      matchLabels:
+        kvorum-client: production
+  metrics:
+  - namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: monitoring
+autoCompaction:
+  mode: Periodic
+  retention: 8h
+storage:
+  size: 10Gi
+  quota: 3Gi
+pod:
+  resources:
+    requests:
+      cpu: 500m
+      memory: 1Gi
+    limits:
+      memory: 1Gi
+backupSchedule:
+  schedule: "0 2 * * *"
+  timeZone: UTC
+  store:
+    url: s3://my-bucket/production
+    region: us-east-1
+    credentialsSecret: s3-credentials
+  retention:
+    maxAge: 30d
+  # Archive changes between backups, for point-in-time recovery.
+  archive: {}

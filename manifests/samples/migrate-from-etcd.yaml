@@ -1,0 +1,13 @@
+# Follows a running etcd read-only until you promote it. See docs/migrate-from-etcd.md.
+apiVersion: kvorum.dev/v1alpha1
+kind: KvorumCluster
+metadata:
+  name: migrated
+spec:
+  tls: {}
+  bootstrap:
+    migrate:
+      endpoints: ["https://etcd.example.com:2379"]
+      tls:
+        caSecret: etcd-client
+        certSecret: etcd-client
