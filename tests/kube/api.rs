@@ -51,8 +51,9 @@ impl Api {
 /// Where objects of a kind, by its plural, stand.
 fn path(kind: &str) -> String {
     let group = match kind {
-        "kvorumclusters" => "apis/kvorum.dev/v1alpha1",
+        "kvorumclusters" | "kvorumbackups" | "kvorumbackupschedules" => "apis/kvorum.dev/v1alpha1",
         "poddisruptionbudgets" => "apis/policy/v1",
+        "networkpolicies" => "apis/networking.k8s.io/v1",
         _ => "api/v1",
     };
     match kind {

@@ -177,8 +177,8 @@ impl Bench {
     /// All that helps to understand a failure, on standard error.
     pub(crate) fn explain(&self) {
         let log_of_operator = [&["logs", "--tail", "300"], &OF_OPERATOR[..]].concat();
-        let wanted: [(&str, &[&str]); 6] = [
-            ("clusters", &["get", "kvorumclusters", "--output", "yaml"]),
+        let wanted: [(&str, &[&str]); 7] = [
+            ("clusters", &["get", "kvorum", "--output", "yaml"]),
             (
                 "objects",
                 &["get", "pods,persistentvolumeclaims,services,poddisruptionbudgets", "--output", "wide"],
@@ -186,6 +186,10 @@ impl Bench {
             ("events", &["get", "events.events.k8s.io", "--sort-by", ".metadata.creationTimestamp"]),
             ("Pods", &["describe", "pods"]),
             ("log of the members", &["logs", "--selector", "kvorum.dev/cluster", "--prefix", "--tail", "30"]),
+            (
+                "log of the helpers",
+                &["logs", "--selector", "kvorum.dev/helper-for", "--prefix", "--tail", "30"],
+            ),
             ("log of the operator", &log_of_operator),
         ];
         let mut errors = std::io::stderr().lock();

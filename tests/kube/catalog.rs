@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 
+use crate::bench::Bench;
 use crate::scenes::{self, Scene};
 use crate::{
     births, crowd, failures, figures, mishaps, mistakes, operators, recovery, upgrade, walk_through,
@@ -62,6 +63,38 @@ const SCENARIOS: &[(&str, &str, Scene)] = &[
     ("upgrade", UPGRADE, upgrade::from_0_1),
 ];
 
+/// A scenario that creates its own clusters.
+pub(crate) type Standalone = fn(&'static Bench) -> Result<()>;
+
+/// Like [`SCENARIOS`], but these run before the shared cluster and its writers start.
+const STANDALONE: &[(&str, &str, Standalone)] = &[
+    ("backups", "backup-validation", crate::backups::validation),
+    ("backups", "backup-schedule", crate::backups::schedule),
+    ("backups", "backup-outage", crate::backups::outage),
+    ("backups", "backup-volume", crate::backups::volume),
+    ("backups", "backup-without-crds", crate::backups::without_crds),
+    ("ci", "production", crate::production::sample),
+    ("ci", "plugin", crate::plugin::commands),
+    ("security", "auth", crate::auth::lifecycle),
+    ("backups", "restore-lost-namespace", crate::restores::lost_namespace),
+    ("backups", "restore-bad-source", crate::restores::bad_source),
+    ("backups", "restore-point-in-time", crate::restores::point_in_time),
+    ("backups", "migrate-from-etcd", crate::restores::migration),
+    ("security", "tls-own-ca", crate::tls::own_ca),
+    ("security", "tls-enable", crate::tls::enable),
+    ("security", "tls-cert-manager", crate::tls::cert_manager),
+    ("platform", "platform-validation", crate::platform::validation),
+    ("platform", "platform-fit", crate::platform::fit),
+    ("platform", "broken-containers", crate::platform::broken_containers),
+    ("platform", "helm-scale", crate::platform::helm_scale),
+];
+
+/// The scenarios of one run, with their names.
+pub(crate) struct Selection {
+    pub(crate) standalone: Vec<(&'static str, Standalone)>,
+    pub(crate) shared: Vec<(&'static str, Scene)>,
+}
+
 /// This scenario runs alone, because its cluster is created by the 0.1 operator.
 pub(crate) const UPGRADE: &str = "upgrade";
 
@@ -69,8 +102,9 @@ pub(crate) const UPGRADE: &str = "upgrade";
 const BENCHMARKS: &[(&str, Scene)] = &[("figures", figures::figures), ("crowd", crowd::crowd)];
 
 /// Returns the scenarios with the given names or parts. No argument selects all but the upgrade and the benchmarks.
-pub(crate) fn select(arguments: &[String]) -> Result<Vec<(&'static str, Scene)>> {
+pub(crate) fn select(arguments: &[String]) -> Result<Selection> {
     let names = SCENARIOS.iter().flat_map(|(part, name, _)| [*part, *name]);
+    let names = names.chain(STANDALONE.iter().flat_map(|(part, name, _)| [*part, *name]));
     let known: BTreeSet<_> = names.chain(BENCHMARKS.iter().map(|(name, _)| *name)).collect();
     for argument in arguments {
         ensure!(
@@ -80,11 +114,17 @@ pub(crate) fn select(arguments: &[String]) -> Result<Vec<(&'static str, Scene)>>
     }
     let is_named = |name: &str| arguments.iter().any(|argument| argument == name);
     ensure!(!is_named(UPGRADE) || arguments.len() == 1, "{UPGRADE:?} needs its own cluster: run it alone");
-    let scenarios = SCENARIOS
-        .iter()
-        .filter(|(part, name, _)| {
-            is_named(part) || is_named(name) || (arguments.is_empty() && *name != UPGRADE)
-        })
-        .map(|(_, name, scenario)| (*name, *scenario));
-    Ok(scenarios.chain(BENCHMARKS.iter().copied().filter(|(name, _)| is_named(name))).collect())
+    let is_selected = |part: &str, name: &str| {
+        is_named(part) || is_named(name) || (arguments.is_empty() && name != UPGRADE)
+    };
+    let mut shared = filter(SCENARIOS, is_selected);
+    shared.extend(BENCHMARKS.iter().copied().filter(|(name, _)| is_named(name)));
+    Ok(Selection { standalone: filter(STANDALONE, is_selected), shared })
+}
+
+fn filter<T: Copy>(
+    all: &[(&str, &'static str, T)],
+    is_selected: impl Fn(&str, &str) -> bool,
+) -> Vec<(&'static str, T)> {
+    all.iter().filter(|(part, name, _)| is_selected(part, name)).map(|(_, name, run)| (*name, *run)).collect()
 }

@@ -6,22 +6,31 @@
 #![expect(clippy::disallowed_methods, reason = "scenarios block their own threads while they wait")]
 
 mod api;
+mod auth;
+mod backups;
 mod bench;
 mod births;
 mod catalog;
 #[path = "../common/clocks.rs"]
 mod clocks;
+mod cluster;
 mod crowd;
 mod failures;
 mod figures;
 mod install;
 mod mishaps;
 mod mistakes;
+mod object_store;
 mod operators;
 #[path = "../common/page.rs"]
 mod page;
+mod platform;
+mod plugin;
+mod production;
 mod recovery;
+mod restores;
 mod scenes;
+mod tls;
 mod upgrade;
 mod walk_through;
 mod witness;
@@ -33,10 +42,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use bench::Bench;
-use scenes::{Scene, Stage};
+use catalog::Selection;
+use scenes::Stage;
 
 /// A run that takes longer is considered stuck. Enough for all scenarios on unoptimized images.
-const TIMEOUT: Duration = Duration::from_secs(45 * 60);
+const TIMEOUT: Duration = Duration::from_secs(75 * 60);
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
@@ -60,16 +70,26 @@ fn main() -> Result<ExitCode> {
     }
 }
 
-async fn run(bench: &'static Bench, scenarios: Vec<(&'static str, Scene)>) -> Result<()> {
-    let images = std::env::var("KVORUM_IMAGES").unwrap_or("target/images".into());
-    install::load_images(bench, &bench.path(&images))?;
+async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
     install::create_namespace(bench)?;
-    match scenarios[..] {
-        [(catalog::UPGRADE, _)] => install::install_0_1(bench)?,
-        _ => install::install_current(bench)?,
+    if std::env::var_os("KVORUM_KUBE_INSTALLED").is_none() {
+        let images = std::env::var("KVORUM_IMAGES").unwrap_or("target/images".into());
+        install::load_images(bench, &bench.path(&images))?;
+        match scenarios.shared[..] {
+            [(catalog::UPGRADE, _)] => install::install_0_1(bench)?,
+            _ => install::install_current(bench)?,
+        }
+    }
+    for (name, scenario) in scenarios.standalone {
+        bench.say(format!("--- {name}"));
+        tokio::task::block_in_place(|| scenario(bench)).with_context(|| format!("scenario {name}"))?;
+    }
+    if scenarios.shared.is_empty() {
+        bench.say("all scenarios passed");
+        return Ok(());
     }
     let stage = Stage::set(bench)?;
-    for (name, scenario) in scenarios {
+    for (name, scenario) in scenarios.shared {
         bench.say(format!("--- {name}"));
         stage.play(scenario).await.with_context(|| format!("scenario {name}"))?;
     }

@@ -1,6 +1,5 @@
 //! Ordinary user mistakes. Each scenario creates and deletes its own cluster.
 
-use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -8,96 +7,14 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::bench::Bench;
-use crate::births::end;
-use crate::scenes::{STEP, Stage, condition, endpoint, text, wait_ready};
+use crate::cluster::Cluster;
+use crate::scenes::{STEP, Stage, endpoint, text};
 
 const PVCS: &str = "persistentvolumeclaims";
 
-/// A cluster that belongs to one scenario.
-struct Cluster {
-    bench: &'static Bench,
-    name: &'static str,
-}
-
-impl Cluster {
-    fn create(stage: &Stage, name: &'static str, spec: &str) -> Result<Self> {
-        stage.bench.apply_cluster(name, spec)?;
-        Ok(Self { bench: stage.bench, name })
-    }
-
-    fn get(&self) -> Result<Value> {
-        self.bench.api.get("kvorumclusters", self.name)
-    }
-
-    /// Merges YAML into the spec.
-    fn patch(&self, spec: &str) -> Result<()> {
-        let patch = format!("spec: {spec}");
-        self.bench.kubectl(&["patch", "kvc", self.name, "--type=merge", "--patch", &patch]).map(drop)
-    }
-
-    fn wait_ready(&self, members: usize) -> Result<()> {
-        wait_ready(self.bench, self.name, members, STEP * 3)
-    }
-
-    /// Waits until the Ready condition of the current generation contains all `phrases`.
-    fn wait_status(&self, phrases: &[&str]) -> Result<()> {
-        self.bench.wait(&format!("Ready reports {phrases:?}"), STEP * 2, || {
-            let cluster = self.get()?;
-            let ready = condition(&cluster, "Ready");
-            ensure!(phrases.iter().all(|phrase| ready.to_string().contains(phrase)), "{ready}");
-            Ok(ready["observedGeneration"] == cluster["metadata"]["generation"])
-        })
-    }
-
-    fn warnings(&self) -> Result<Vec<String>> {
-        let uid = self.get()?["metadata"]["uid"].take();
-        let events = self.bench.api.list("events", "")?.into_iter();
-        let warnings =
-            events.filter(|event| event["type"] == "Warning" && event["involvedObject"]["uid"] == uid);
-        Ok(warnings.map(|event| format!("{}: {}", text(&event["reason"]), text(&event["message"]))).collect())
-    }
-
-    fn wait_warning(&self, phrase: &str) -> Result<()> {
-        self.bench.wait(&format!("a Warning reports {phrase:?}"), STEP * 2, || {
-            Ok(self.warnings()?.iter().any(|warning| warning.contains(phrase)))
-        })
-    }
-
-    /// Returns the UIDs of the objects that are not being deleted, by name.
-    fn uids(&self, kind: &str) -> Result<BTreeMap<String, String>> {
-        let objects = self.bench.api.of_cluster(kind, self.name)?;
-        let live = objects
-            .iter()
-            .map(|object| &object["metadata"])
-            .filter(|meta| meta["deletionTimestamp"].is_null());
-        Ok(live.map(|meta| (text(&meta["name"]), text(&meta["uid"]))).collect())
-    }
-
-    fn etcdctl(&self, arguments: &[&str]) -> Result<String> {
-        let endpoint = endpoint(self.bench, self.name)?;
-        self.bench.run(self.bench.tool("etcdctl").args(["--endpoints", &endpoint]).args(arguments))
-    }
-
-    /// Runs `test` under a ResourceQuota that allows no additional Pod.
-    fn with_full_quota(&self, test: impl FnOnce() -> Result<()>) -> Result<()> {
-        let limit = format!("--hard=pods={}", self.bench.api.list("pods", "")?.len());
-        self.bench.kubectl(&["create", "quota", self.name, &limit])?;
-        self.bench.wait("the quota is enforced", STEP, || {
-            Ok(self.bench.api.get("resourcequotas", self.name)?["status"]["used"].is_object())
-        })?;
-        let result = test();
-        self.bench.kubectl(&["delete", "quota", self.name])?;
-        result
-    }
-
-    fn delete(self) -> Result<()> {
-        end(self.bench, self.name)
-    }
-}
-
 /// An orphaning deletion keeps Pods and PVCs under both retention policies, and a new resource adopts them.
 pub(crate) fn orphan(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "orphan", "{replicas: 1}")?;
+    let db = Cluster::create(stage.bench, "orphan", "{replicas: 1}")?;
     db.wait_ready(1)?;
     let before = (db.uids("pods")?, db.uids(PVCS)?);
     for policy in ["Retain", "Delete"] {
@@ -114,7 +31,7 @@ pub(crate) fn orphan(stage: &Stage) -> Result<()> {
 
 /// A scale-out that exceeds a quota costs no voter and can be reverted.
 pub(crate) fn quota(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "quota", "{}")?;
+    let db = Cluster::create(stage.bench, "quota", "{}")?;
     db.wait_ready(3)?;
     db.with_full_quota(|| {
         db.patch("{replicas: 5}")?;
@@ -138,7 +55,7 @@ pub(crate) fn unschedulable(stage: &Stage) -> Result<()> {
         ("cpu", "pod: {resources: {requests: {cpu: 6400}}}", "Insufficient cpu"),
     ];
     let clusters =
-        cases.map(|(name, spec, _)| Cluster::create(stage, name, &format!("{{replicas: 1, {spec}}}")));
+        cases.map(|(name, spec, _)| Cluster::create(stage.bench, name, &format!("{{replicas: 1, {spec}}}")));
     for (db, (_, _, cause)) in clusters.into_iter().zip(cases) {
         let db = db?;
         db.wait_status(&["MemberCannotStart", cause])?;
@@ -156,7 +73,7 @@ pub(crate) fn out_of_memory(stage: &Stage) -> Result<()> {
     // The member keeps its values in memory and ignores its limit, as 0.1 does.
     let spec = "{replicas: 1, featureLevel: 0, \
                 pod: {extraArgs: [--kvorum-memory-limit-bytes=-1], resources: {limits: {memory: 48Mi}}}}";
-    let db = Cluster::create(stage, "oom", spec)?;
+    let db = Cluster::create(stage.bench, "oom", spec)?;
     db.wait_ready(1)?;
     let endpoint = endpoint(db.bench, db.name)?;
     let value = tempfile::NamedTempFile::new()?;
@@ -183,12 +100,12 @@ pub(crate) fn out_of_memory(stage: &Stage) -> Result<()> {
 
 /// No member stops for a Pod that the API server rejects. A full quota does not block a rolling update.
 pub(crate) fn rejected_pod(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "rejected", "{replicas: 1}")?;
+    let db = Cluster::create(stage.bench, "rejected", "{replicas: 1}")?;
     db.wait_ready(1)?;
     let before = db.uids("pods")?;
     db.with_full_quota(|| {
         for (pod, cause) in [
-            ("{labels: {team: a b}}", "metadata.labels"),
+            ("{nodeSelector: {team: a b}}", "spec.nodeSelector"),
             ("{priorityClassName: nope}", "no PriorityClass with name nope"),
             ("{resources: {requests: {memory: 2Gi}, limits: {memory: 1Gi}}}", "memory limit"),
         ] {
@@ -207,7 +124,7 @@ pub(crate) fn rejected_pod(stage: &Stage) -> Result<()> {
 
 /// A size that no volume can provide can be reverted, and a new StorageClass migrates the members.
 pub(crate) fn storage_changes(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "storage", "{}")?;
+    let db = Cluster::create(stage.bench, "storage", "{}")?;
     db.wait_ready(3)?;
     db.etcdctl(&["put", "key", "kept"])?;
     db.patch("{storage: {size: 500Gi}}")?;
@@ -244,7 +161,7 @@ fn create_class(bench: &Bench, name: &str) -> Result<()> {
 
 /// Quorum loss and the request for confirmation raise Warnings.
 pub(crate) fn quorum_warnings(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "warn", "{recovery: {detectionWindowSeconds: 2}}")?;
+    let db = Cluster::create(stage.bench, "warn", "{recovery: {detectionWindowSeconds: 2}}")?;
     db.wait_ready(3)?;
     db.bench.kubectl(&["delete", "pvc", "warn-1", "warn-2", "--wait=false"])?;
     db.wait_status(&["DiskMissing", "warn-1, warn-2"])?;
@@ -257,7 +174,7 @@ pub(crate) fn quorum_warnings(stage: &Stage) -> Result<()> {
 
 /// The client Service works as soon as the cluster is Ready, and a broken selector clears Ready.
 pub(crate) fn ready_service(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "ready", "{}")?;
+    let db = Cluster::create(stage.bench, "ready", "{}")?;
     db.wait_ready(3)?;
     let ip = text(&db.bench.api.get("services", "ready-client")?["spec"]["clusterIP"]);
     TcpStream::connect_timeout(&SocketAddr::new(ip.parse()?, 2379), Duration::from_secs(5))?;
@@ -268,7 +185,7 @@ pub(crate) fn ready_service(stage: &Stage) -> Result<()> {
 
 /// Settings that cannot work are rejected by name, and a larger volume raises the space quota.
 pub(crate) fn unusable_settings(stage: &Stage) -> Result<()> {
-    let db = Cluster::create(stage, "small", "{replicas: 1, storage: {size: 1Gi}}")?;
+    let db = Cluster::create(stage.bench, "small", "{replicas: 1, storage: {size: 1Gi}}")?;
     db.wait_ready(1)?;
     for (spec, message) in [
         ("{storage: {size: '5'}}", "spec.storage.size is 5: must be at least 64Mi"),

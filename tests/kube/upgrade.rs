@@ -21,6 +21,9 @@ pub(crate) fn from_0_1(stage: &Stage) -> Result<()> {
     check_members(stage, OLD, None)?;
     stage.check_progress()?;
     let before = identities(stage)?;
+    // The 0.1 operator records labels among the rolling settings.
+    stage.patch(r#"{"spec": {"pod": {"labels": {"team": "a"}}}}"#)?;
+    stage.wait_ready(3)?;
     upgrade_operator(stage)?;
 
     stage.bench.say("upgrading the members with the feature level deferred");
@@ -56,6 +59,8 @@ fn upgrade_operator(stage: &Stage) -> Result<()> {
         std::thread::sleep(SETTLE_TIME);
         stage.wait_ready(3)
     })?;
+    stage.patch(r#"{"spec": {"pod": null}}"#)?;
+    bench.wait("the label is removed", STEP, || Ok(bench.api.list("pods", "team")?.is_empty()))?;
     let after = stage.lives()?;
     ensure!(after == before, "the operator upgrade restarted members: {before:?} became {after:?}");
     // A 0.1 member would not start if the new operator passed it a new flag.

@@ -1,0 +1,91 @@
+//! A cluster that one scenario creates and deletes.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use crate::bench::Bench;
+use crate::births::end;
+use crate::scenes::{STEP, condition, endpoint, text, wait_ready};
+
+pub(crate) struct Cluster {
+    pub(crate) bench: &'static Bench,
+    pub(crate) name: &'static str,
+}
+
+impl Cluster {
+    pub(crate) fn create(bench: &'static Bench, name: &'static str, spec: &str) -> Result<Self> {
+        bench.apply_cluster(name, spec)?;
+        Ok(Self { bench, name })
+    }
+
+    pub(crate) fn get(&self) -> Result<Value> {
+        self.bench.api.get("kvorumclusters", self.name)
+    }
+
+    /// Merges YAML into the spec.
+    pub(crate) fn patch(&self, spec: &str) -> Result<()> {
+        let patch = format!("spec: {spec}");
+        self.bench.kubectl(&["patch", "kvc", self.name, "--type=merge", "--patch", &patch]).map(drop)
+    }
+
+    pub(crate) fn wait_ready(&self, members: usize) -> Result<()> {
+        wait_ready(self.bench, self.name, members, STEP * 3)
+    }
+
+    /// Waits until the Ready condition of the current generation contains all `phrases`.
+    pub(crate) fn wait_status(&self, phrases: &[&str]) -> Result<()> {
+        self.bench.wait(&format!("Ready reports {phrases:?}"), STEP * 2, || {
+            let cluster = self.get()?;
+            let ready = condition(&cluster, "Ready");
+            ensure!(phrases.iter().all(|phrase| ready.to_string().contains(phrase)), "{ready}");
+            Ok(ready["observedGeneration"] == cluster["metadata"]["generation"])
+        })
+    }
+
+    pub(crate) fn warnings(&self) -> Result<Vec<String>> {
+        let uid = self.get()?["metadata"]["uid"].take();
+        let events = self.bench.api.list("events", "")?.into_iter();
+        let warnings =
+            events.filter(|event| event["type"] == "Warning" && event["involvedObject"]["uid"] == uid);
+        Ok(warnings.map(|event| format!("{}: {}", text(&event["reason"]), text(&event["message"]))).collect())
+    }
+
+    pub(crate) fn wait_warning(&self, phrase: &str) -> Result<()> {
+        self.bench.wait(&format!("a Warning reports {phrase:?}"), STEP * 2, || {
+            Ok(self.warnings()?.iter().any(|warning| warning.contains(phrase)))
+        })
+    }
+
+    /// Returns the UIDs of the objects that are not being deleted, by name.
+    pub(crate) fn uids(&self, kind: &str) -> Result<BTreeMap<String, String>> {
+        let objects = self.bench.api.of_cluster(kind, self.name)?;
+        let live = objects
+            .iter()
+            .map(|object| &object["metadata"])
+            .filter(|meta| meta["deletionTimestamp"].is_null());
+        Ok(live.map(|meta| (text(&meta["name"]), text(&meta["uid"]))).collect())
+    }
+
+    pub(crate) fn etcdctl(&self, arguments: &[&str]) -> Result<String> {
+        let endpoint = endpoint(self.bench, self.name)?;
+        self.bench.run(self.bench.tool("etcdctl").args(["--endpoints", &endpoint]).args(arguments))
+    }
+
+    /// Runs `test` under a ResourceQuota that allows no additional Pod.
+    pub(crate) fn with_full_quota(&self, test: impl FnOnce() -> Result<()>) -> Result<()> {
+        let limit = format!("--hard=pods={}", self.bench.api.list("pods", "")?.len());
+        self.bench.kubectl(&["create", "quota", self.name, &limit])?;
+        self.bench.wait("the quota is enforced", STEP, || {
+            Ok(self.bench.api.get("resourcequotas", self.name)?["status"]["used"].is_object())
+        })?;
+        let result = test();
+        self.bench.kubectl(&["delete", "quota", self.name])?;
+        result
+    }
+
+    pub(crate) fn delete(self) -> Result<()> {
+        end(self.bench, self.name)
+    }
+}

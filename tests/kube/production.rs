@@ -1,0 +1,70 @@
+//! Follows docs/production.md with the production sample.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::Value;
+use tokio::runtime::Handle;
+
+use crate::bench::{Bench, NAMESPACE};
+use crate::cluster::Cluster;
+use crate::object_store::ObjectStore;
+use crate::scenes::{STEP, condition, endpoint};
+
+const NAME: &str = "production";
+
+/// Applies the sample with only its backup store changed.
+pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
+    let store = Handle::current().block_on(ObjectStore::start())?;
+    bench.apply(&store.secret(NAMESPACE).to_string())?;
+    let sample = fs::read_to_string(bench.path("manifests/samples/production.yaml"))?;
+    let (cluster, schedule) = sample.split_once("---\n").context("the sample has two documents")?;
+    let mut schedule: Value = serde_yaml::from_str(schedule)?;
+    schedule["spec"]["store"] = store.spec(NAME);
+    bench.apply(&format!("{cluster}---\n{schedule}"))?;
+    let db = Cluster { bench, name: NAME };
+    db.wait_ready(3)?;
+    bench.api.get("networkpolicies", "production-members")?;
+    check_application(bench)?;
+    bench.wait("a backup has succeeded and changes are archived", STEP * 3, || {
+        let schedule = bench.api.get("kvorumbackupschedules", NAME)?;
+        let (status, archiving) = (&schedule["status"], condition(&schedule, "Archiving"));
+        ensure!(status["lastSuccessfulBackup"].is_string() && archiving["status"] == "True", "{status}");
+        Ok(true)
+    })?;
+    let admitted = bench.api.list("pods", "kvorum.dev/helper-for=production")?;
+    ensure!(!admitted.is_empty(), "the archiver lacks the label that the NetworkPolicy admits");
+
+    bench.kubectl(&["delete", "kvbs/production", "secret/s3-credentials"])?;
+    bench.kubectl(&["delete", "kvorumbackups", "--all"])?;
+    db.patch("{deletionProtection: false}")?;
+    db.delete()
+}
+
+/// Connects with the two Secrets that the page names.
+fn check_application(bench: &Bench) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    for name in ["production-client-tls", "production-user-app"] {
+        let secret: Secret = serde_json::from_value(bench.api.get("secrets", name)?)?;
+        for (key, value) in secret.data.into_iter().flatten() {
+            fs::write(directory.path().join(key), value.0)?;
+        }
+    }
+    let password = fs::read_to_string(directory.path().join("password"))?;
+    let endpoint = endpoint(bench, NAME)?.replace("http:", "https:");
+    let put = |key: &str| {
+        let mut etcdctl = bench.tool("etcdctl");
+        etcdctl.current_dir(&directory).env("ETCDCTL_USER", "app").env("ETCDCTL_PASSWORD", &password);
+        // The host cannot resolve the Service's name, and the certificate does not cover its IP address.
+        etcdctl.args(["--insecure-skip-tls-verify", "--cert=tls.crt", "--key=tls.key", "--dial-timeout=30s"]);
+        bench.run(etcdctl.args(["--command-timeout=30s", "--endpoints", &endpoint, "put", key, "value"]))
+    };
+    put("/app/key")?;
+    let outside = put("/other/key");
+    ensure!(
+        outside.as_ref().is_err_and(|error| error.to_string().contains("permission denied")),
+        "{outside:?}"
+    );
+    Ok(())
+}
