@@ -161,10 +161,12 @@ pub struct AuthStatus {
 
     /// Managed users. A user that is removed from the spec stays listed until it is deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 1024))]
     pub users: Vec<AuthUserStatus>,
 
     /// Managed roles. A role that is removed from the spec stays listed until it is deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 1024), inner(length(max = 63)))]
     pub roles: Vec<String>,
 }
 
@@ -173,9 +175,11 @@ pub struct AuthStatus {
 #[serde(rename_all = "camelCase")]
 pub struct AuthUserStatus {
     /// Name of the user.
+    #[schemars(length(max = 63))]
     pub name: String,
 
     /// Secret with the user's password or certificate. Unset if you issue the certificate yourself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
     pub secret_name: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! `KvorumCluster`: the observed state. Values that change with client load (log positions, sizes,
+//! `KvorumCluster`: the observed state. Values that change with client load (log positions, exact sizes,
 //! lag) are metrics instead, so a busy cluster causes no status writes.
 //!
 //! A status from a later operator must parse after a rollback. Unknown enum values fall back to a
@@ -26,6 +26,16 @@ pub struct KvorumClusterStatus {
     #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
 
+    /// Users and roles that the operator manages, and their Secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<crate::AuthStatus>,
+
+    /// Secret with the service credentials of the operator and of backups. Set if the cluster has `tls` or
+    /// `auth`, or was restored or migrated. Delete the Secret to rotate them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub credentials_secret: Option<String>,
+
     /// Cluster ID in hexadecimal. Set when bootstrap completes and never changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
@@ -40,11 +50,28 @@ pub struct KvorumClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding: Option<Founding>,
 
+    /// Progress of `spec.bootstrap.restore`.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
+    pub restore: Option<crate::ImportStatus>,
+
+    /// Progress of `spec.bootstrap.migrate`.
+    #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
+    pub migration: Option<crate::MigrationStatus>,
+
     /// Members, sorted by ordinal.
     #[serde(default, deserialize_with = "skip_unknown", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub members: Vec<MemberStatus>,
+
+    /// URLs for clients: that of the client Service, or those of the voters without Kubernetes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(max = 512)))]
+    pub endpoints: Vec<String>,
+
+    /// The client Secret and the certificates in use. Absent without TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<crate::TlsStatus>,
 
     /// Name of the Raft leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -74,6 +101,11 @@ pub struct KvorumClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 20))]
     pub provisioned_size: Option<String>,
+
+    /// Data size and space quota of the fullest member. Updated when the size has changed by 1% of the quota;
+    /// the metrics have exact values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageStatus>,
 
     /// Current number of voting members, as reported by the scale subresource.
     #[serde(default)]
@@ -131,6 +163,20 @@ pub struct KvorumClusterStatus {
     #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+/// Approximate use of the space quota.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct StorageStatus {
+    /// Size of the keys and their history, in bytes.
+    pub used_bytes: i64,
+
+    /// Space quota, in bytes.
+    pub quota_bytes: i64,
+
+    /// Percentage of the quota in use, rounded down.
+    pub used_percent: i32,
 }
 
 /// Deserializes a list, skipping entries that this release cannot parse.
@@ -209,6 +255,8 @@ pub enum Phase {
     Paused,
     Hibernated,
     Deleting,
+    Restoring,
+    Migrating,
 }
 
 /// Observed state of one member.

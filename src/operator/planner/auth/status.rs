@@ -9,10 +9,13 @@ use kvorum_api::{
 };
 
 use super::{
-    Login, ROOT, Store, blocker, credentials_secret_name, declared_users, diff, may_sync, password_ref,
-    root_user, spec_needs_credentials, user_secret_name,
+    Login, ROOT, Store, blocker, credentials_secret_name, declared_users, diff, is_managed, may_sync,
+    password_ref, root_user, spec_needs_credentials, user_secret_name,
 };
 use crate::observed::Observed;
+
+/// The schema's limit on the users and on the roles in `status.auth`.
+const ENTRIES_MAX: usize = 1024;
 
 type Verdict = (ConditionStatus, ConditionReason, String);
 
@@ -40,8 +43,15 @@ pub(crate) fn status(observed: &Observed) -> Option<AuthStatus> {
     Some(AuthStatus {
         enabled,
         root_password_secret_ref: password_ref(&observed.cluster.name, &root_user(spec)),
-        users: spec.users.iter().map(describe).chain(removed_users.cloned()).collect(),
-        roles: spec.roles.iter().map(|role| &role.name).chain(removed_roles).cloned().collect(),
+        users: spec.users.iter().map(describe).chain(removed_users.cloned()).take(ENTRIES_MAX).collect(),
+        roles: spec
+            .roles
+            .iter()
+            .map(|role| &role.name)
+            .chain(removed_roles)
+            .take(ENTRIES_MAX)
+            .cloned()
+            .collect(),
     })
 }
 
@@ -78,7 +88,7 @@ pub(crate) fn condition(observed: &Observed) -> Option<Verdict> {
     if !view.rejected_by.is_empty() {
         return Some((False, CredentialRejected, rejection_message(observed)));
     }
-    if observed.spec.auth.is_none() && status(observed).is_none() {
+    if !is_managed(observed) {
         return None;
     }
     if !view.password_errors.is_empty() {

@@ -96,7 +96,8 @@ impl<P: Platform> AuthSync<'_, P> {
         let is_due = auth::may_sync(observed) && !is_current;
         let is_repeat = std::mem::replace(&mut self.cache.lock().has_just_synced, is_due);
         if !is_due {
-            return None;
+            // Auth is off and `status.auth` is gone, so the next reconcile can take the credential from the members.
+            return (is_current && observed.spec.auth.is_none()).then_some(Duration::ZERO);
         }
         let result = self.converge(observed).await;
         let mut cache = self.cache.lock();
