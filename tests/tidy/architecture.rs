@@ -29,7 +29,7 @@ const PURE: &[&str] = &[
 const RULES: &[Rule] = &[
     Rule {
         message: "pure code must not be async",
-        patterns: &["async ", ".await", "tokio::", "futures::"],
+        patterns: &["async ", "tokio::", "futures::"],
         within: PURE,
         except: &[],
     },

@@ -139,7 +139,7 @@ fn field_tables(path: &str, object: &Value) -> String {
     for (name, field) in object["properties"].as_object().expect("an object schema") {
         let path = format!("{path}.{name}");
         let (list, item) = field.get("items").map_or(("", field), |item| ("list of ", item));
-        let kind = if let Some(embedded) = kubernetes_type(item) {
+        let kind = if let Some(embedded) = kubernetes_type(&path, item) {
             embedded.to_owned()
         } else if item.get("properties").is_some() {
             nested += &format!("\n### {path}\n{}", field_tables(&path, item));
@@ -156,9 +156,9 @@ fn field_tables(path: &str, object: &Value) -> String {
     table + &nested
 }
 
-/// Recognizes an embedded Kubernetes type by a distinctive field or by its upstream description. The reference
-/// does not expand these types.
-fn kubernetes_type(schema: &Value) -> Option<&'static str> {
+/// Recognizes an embedded Kubernetes type, mostly by a distinctive field. The reference does not
+/// expand these types.
+fn kubernetes_type(path: &str, schema: &Value) -> Option<&'static str> {
     let by_field = [
         ("podAntiAffinity", "core/v1 `Affinity`"),
         ("valueFrom", "core/v1 `EnvVar`"),
@@ -173,14 +173,13 @@ fn kubernetes_type(schema: &Value) -> Option<&'static str> {
         ("ipBlock", "networking/v1 `NetworkPolicyPeer`"),
         ("matchExpressions", "meta/v1 `LabelSelector`"),
     ];
-    let by_description = [
-        ("LocalObjectReference ", "core/v1 `LocalObjectReference`"),
-        ("Condition contains ", "meta/v1 `Condition`"),
-    ];
-    let found = by_field.iter().find(|(field, _)| schema["properties"].get(field).is_some());
-    let found =
-        found.or_else(|| by_description.iter().find(|(start, _)| description(schema).starts_with(start)));
-    found.map(|(_, name)| *name)
+    if path.ends_with(".imagePullSecrets") {
+        return Some("core/v1 `LocalObjectReference`");
+    }
+    if description(schema).starts_with("Condition contains ") {
+        return Some("meta/v1 `Condition`");
+    }
+    by_field.iter().find(|(field, _)| schema["properties"].get(field).is_some()).map(|(_, name)| *name)
 }
 
 fn leaf_type(schema: &Value) -> String {

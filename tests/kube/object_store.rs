@@ -1,0 +1,109 @@
+//! An S3 service for the scenarios: SeaweedFS, reachable only in the test network.
+
+use std::fs::{self, File};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// A free address on the nodes' bridge.
+const ADDRESS: &str = "198.18.0.9";
+const PORT: u16 = 8333;
+const BUCKET: &str = "backups";
+const SECRET: &str = "s3-credentials";
+const ACCESS_KEY: &str = "test-access-key";
+const SECRET_KEY: &str = "test-secret-key";
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) struct ObjectStore {
+    directory: TempDir,
+    server: Option<Child>,
+}
+
+impl ObjectStore {
+    /// Starts the service with an empty bucket.
+    pub(crate) async fn start() -> Result<Self> {
+        let mut store = Self { directory: tempfile::tempdir()?, server: None };
+        let credentials = json!({ "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY });
+        let identity = json!({ "name": "test", "credentials": [credentials], "actions": ["Admin"] });
+        fs::write(store.directory.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
+        store.resume().await?;
+        Ok(store)
+    }
+
+    /// Kills the service and keeps its data.
+    pub(crate) fn stop(&mut self) {
+        if let Some(mut server) = self.server.take() {
+            let _ = server.kill().and_then(|()| server.wait());
+        }
+    }
+
+    /// Starts the service and waits until it accepts a write.
+    pub(crate) async fn resume(&mut self) -> Result<()> {
+        let log = self.directory.path().join("log");
+        let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/object-store.sh"));
+        script.arg(ADDRESS).current_dir(&self.directory).stdout(Stdio::null()).stderr(File::create(&log)?);
+        let server = self.server.insert(script.spawn()?);
+        let start = Instant::now();
+        loop {
+            // After a restart, this fails because the bucket exists.
+            put(BUCKET, "").await?;
+            if put(&format!("{BUCKET}/probe"), "ready").await? {
+                return Ok(());
+            }
+            let may_start = server.try_wait()?.is_none() && start.elapsed() < START_TIMEOUT;
+            ensure!(may_start, "SeaweedFS did not start:\n{}", fs::read_to_string(&log)?);
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    /// Returns the manifest of the Secret that [`Self::spec`] refers to.
+    pub(crate) fn secret(&self, namespace: &str) -> Value {
+        json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": { "name": SECRET, "namespace": namespace },
+            "stringData": { "AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY },
+        })
+    }
+
+    /// Returns a value for `spec.store`.
+    pub(crate) fn spec(&self, prefix: &str) -> Value {
+        json!({ "url": format!("s3://{BUCKET}/{prefix}"), "endpoint": endpoint(), "credentialsSecret": SECRET })
+    }
+
+    /// Returns the output of `kvorumctl backup list`.
+    pub(crate) async fn list(&self, prefix: &str) -> Result<Value> {
+        let output = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"))
+            .args(["backup", "list", "--write-out=json"])
+            .args([format!("--store=s3://{BUCKET}/{prefix}"), format!("--store-endpoint={}", endpoint())])
+            .env_clear()
+            .envs([("AWS_ACCESS_KEY_ID", ACCESS_KEY), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY)])
+            .output()
+            .await?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(serde_json::from_slice(&output.stdout)?)
+    }
+}
+
+impl Drop for ObjectStore {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn endpoint() -> String {
+    format!("http://{ADDRESS}:{PORT}")
+}
+
+/// Sends a signed PUT request, and returns whether it succeeded.
+async fn put(path: &str, body: &str) -> Result<bool> {
+    let output = tokio::process::Command::new("curl")
+        .args(["--fail", "--noproxy", "*", "--max-time", "10", "--aws-sigv4", "aws:amz:us-east-1:s3"])
+        .args(["--user", &format!("{ACCESS_KEY}:{SECRET_KEY}"), "--request", "PUT", "--data-raw", body])
+        .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--header", "Content-Type: text/plain"])
+        .arg(format!("{}/{path}", endpoint()))
+        .output()
+        .await?;
+    Ok(output.status.success())
+}
