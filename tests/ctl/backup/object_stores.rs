@@ -211,14 +211,17 @@ fn the_archiver_outlasts_a_store_crash_in_bounded_memory() {
     });
 }
 
+async fn sas_token(bench: &Bench, scope: &str, string_to_sign: &str) -> String {
+    let (version, expiry) = ("2019-12-12", "2099-01-01T00:00:00Z");
+    let text = string_to_sign.replace("VERSION", version).replace("EXPIRY", expiry);
+    let hmac = format!("crypto.createHmac('sha256',Buffer.from('{SECRET}','base64')).update({text:?})");
+    let signature = execute(bench, "node", &format!("-p encodeURIComponent({hmac}.digest('base64'))")).await;
+    format!("sv={version}&se={expiry}&{scope}&sig={}", signature.trim())
+}
+
 #[test]
 #[ignore = "needs Azurite"]
 fn azure() {
-    // Signs the account SAS token below.
-    const SIGN: &str = concat!(
-        "crypto.createHmac('sha256',Buffer.from(process.argv[1],'base64'))",
-        r".update('account\nrwdlac\nb\nsco\n\n2099-01-01T00:00:00Z\n\n\n2019-12-12\n').digest('base64')"
-    );
     our_story(Turn::Shared, LIMIT, async |bench| {
         let (port, source) = (Port::claim(), source(bench).await);
         let line = format!(
@@ -226,9 +229,8 @@ fn azure() {
             port.number
         );
         let _server = Process::start(&launch(bench, "azurite-blob", &line));
-        let signature = execute(bench, "node", &format!("-p encodeURIComponent({SIGN}) {SECRET}")).await;
-        let token =
-            format!("sv=2019-12-12&ss=b&srt=sco&sp=rwdlac&se=2099-01-01T00:00:00Z&sig={}", signature.trim());
+        let signed = "account\nrwdlac\nb\nsco\n\nEXPIRY\n\n\nVERSION\n";
+        let token = sas_token(bench, "ss=b&srt=sco&sp=rwdlac", signed).await;
         curl(&format!("-XPUT http://127.0.0.1:{}/account/backups?restype=container&{token}", port.number))
             .await;
 
@@ -246,6 +248,9 @@ fn azure() {
             assert!(!forged.fails(line, Reason::StoreAccessDenied).await.contains("hunter2"));
         }
         exercise(&store, &source, port.number, "/account").await;
+        // Azurite implements batch deletion for a container's token, but not for an account's.
+        let signed = "racwdl\n\nEXPIRY\n/blob/account/backups\n\n\n\nVERSION\nc\n\n\n\n\n\n";
+        let token = sas_token(bench, "sr=c&sp=racwdl", signed).await;
         let shared = account.with_variable("AZURE_STORAGE_SAS_TOKEN", &token);
         let saved = shared.ok("save --schedule=s --keep-last=1").await;
         assert_eq!(saved["pruned"]["deletedBackups"], 1, "{saved}");
