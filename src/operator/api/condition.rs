@@ -11,11 +11,14 @@ use serde::{Deserialize, Serialize};
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// `Ready` (healthy and matching the spec), `Available` (a quorum is serving), `Progressing` (an
+    /// `Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced),
+    /// `Available` (a quorum is serving), `Progressing` (an
     /// operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator
-    /// did not create), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is
+    /// did not create), `QuotaPressure` (near the space quota),
+    /// `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is
     /// left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is
-    /// too short for the network), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the
+    /// too short for the network), `TLSReady` (TLS is enforced with valid certificates),
+    /// `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the
     /// desired feature level). Later releases may add types.
     #[serde(rename = "type")]
     #[schemars(with = "String", length(min = 1, max = 316))]
@@ -61,6 +64,14 @@ pub enum ConditionType {
     EvenSize,
     /// The cluster has reached the desired feature level.
     FeatureLevelReady,
+    /// TLS is enforced with valid certificates.
+    TLSReady,
+    /// Authentication is enforced as `spec.auth` declares.
+    AuthReady,
+    /// The data is close to the space quota.
+    QuotaPressure,
+    /// The restore or migration has completed.
+    DataImported,
 }
 
 /// Whether a condition holds.
@@ -202,6 +213,66 @@ pub enum ConditionReason {
     CorruptAlarm,
     /// The client Service does not route to any member.
     NoEndpoints,
+    /// All certificates are valid.
+    CertificatesValid,
+    /// A certificate has not been issued or loaded yet.
+    CertificatePending,
+    /// A certificate's Secret is absent or incomplete, or the operator cannot read or write it.
+    CertificateMissing,
+    /// A certificate has the wrong key, CA, names or usages.
+    CertificateInvalid,
+    /// A certificate or its CA expires soon and has not been renewed.
+    CertificateExpiring,
+    /// A certificate or its CA has expired.
+    CertificateExpired,
+    /// A CA is being replaced. The certificates stay valid throughout.
+    RotatingCA,
+    /// TLS is being turned on.
+    EnablingTLS,
+    /// TLS is being turned off.
+    DisablingTLS,
+    /// Authentication is enforced, and users and roles match the spec.
+    AuthEnforced,
+    /// Authentication is enforced, but traffic is unencrypted and the peer port is unprotected.
+    AuthWithoutTLS,
+    /// A change to `spec.auth` has not been applied yet.
+    AuthPending,
+    /// The operator failed to update the auth store or its credentials Secret.
+    AuthFailed,
+    /// A password Secret is missing or invalid.
+    PasswordUnavailable,
+    /// Members reject the operator's service credential.
+    CredentialRejected,
+    /// A member has used 80% of its space quota, and has not dropped below 75% since.
+    QuotaNearlyFull,
+    /// The restore or migration has not started yet.
+    ImportPending,
+    /// A backup, or a snapshot of the migration source, is being loaded.
+    LoadingData,
+    /// The cluster follows the migration source and is read-only.
+    AwaitingPromotion,
+    /// The cluster is being compared with the migration source before it becomes writable.
+    Promoting,
+    /// The last promotion was refused or interrupted, and the cluster is still read-only.
+    PromotionRefused,
+    /// The restore or migration has completed.
+    ImportCompleted,
+    /// The cluster adopted volumes that already contain data, so nothing was imported.
+    ExistingDataKept,
+    /// The backup, schedule or snapshot to restore does not exist.
+    SourceNotFound,
+    /// The backup store or migration source is unreachable.
+    SourceUnavailable,
+    /// The backup store or migration source rejected the credentials.
+    SourceDenied,
+    /// The backup or snapshot is truncated or damaged.
+    SourceCorrupt,
+    /// The source cannot be used as specified.
+    SourceInvalid,
+    /// The requested revision or time is outside the recoverable window.
+    TargetNotRecoverable,
+    /// The Pod of a restore or migration cannot start, or failed for another reason.
+    ImportFailed,
 }
 
 /// Returns the JSON schema of the reasons that this release writes, for the API reference.

@@ -8,13 +8,21 @@ pub mod settings;
 pub mod observed;
 mod feature;
 pub mod timing;
+#[doc(hidden)]
+pub mod tls;
 pub mod validate;
 pub mod refusal;
 pub mod reason;
 pub mod step;
 pub mod arguments;
+#[doc(hidden)]
+pub mod auth;
 pub mod plan;
+#[doc(hidden)]
+pub mod import;
 pub mod report;
+#[doc(hidden)]
+pub mod backup;
 
 pub use names::{Addressing, MemberName};
 pub use observed::{

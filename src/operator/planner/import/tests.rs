@@ -14,13 +14,15 @@ use crate::validate::{document, validate};
 fn cluster(bootstrap: Value, phase: StandbyPhase) -> Observed {
     let mut observed = look(&[]);
     observed.spec.bootstrap = serde_json::from_value(bootstrap).unwrap();
+    let settings = validate(&observed).unwrap().settings;
+    observed.processes.values_mut().for_each(|process| process.settings = settings.clone());
     observed.import.jobs = Some(Jobs::new());
     set_phase(&mut observed, phase);
     observed
 }
 
 fn restoring(phase: StandbyPhase) -> Observed {
-    cluster(json!({ "restore": { "store": { "url": "s3://backups/db" } } }), phase)
+    cluster(json!({ "restore": { "store": { "url": "s3://backups/db", "credentialsSecret": "s3" } } }), phase)
 }
 
 fn following() -> Observed {

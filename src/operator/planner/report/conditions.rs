@@ -8,6 +8,7 @@ use kvorum_api::{
 };
 
 use super::{Outcome, Verdict, data, diagnosis, feature_level, network};
+use crate::import::Decision;
 use crate::names::REPLACE;
 use crate::observed::{Answer, Disk, Observed, ProcessState, told_dispute};
 use crate::plan::{Roster, Seat};
@@ -22,6 +23,7 @@ pub(super) fn conditions(
     roster: Option<&Roster<'_>>,
     outcome: Outcome<'_>,
     pending: &[PendingChange],
+    import: Option<&Decision>,
 ) -> Vec<Condition> {
     let available = available(observed, roster, outcome);
     let progressing = progressing(outcome);
@@ -32,7 +34,14 @@ pub(super) fn conditions(
         degraded => degraded,
     };
     let degraded = diagnosis::diagnose(observed, roster, outcome, degraded);
+    let degraded = super::tls::degraded(observed).unwrap_or(degraded);
     let ready = ready(observed, roster, outcome, pending, [&available, &progressing, &degraded]);
+    let auth = crate::auth::condition(observed);
+    let auth_problem = auth.clone().filter(|auth| auth.0 != ConditionStatus::True);
+    // The import explains better why auth is waiting for it.
+    let ready = auth_problem
+        .filter(|_| ready.0 == ConditionStatus::True && !observed.awaits_import())
+        .unwrap_or(ready);
     let quorum_lost = quorum_lost(&available);
     let verdicts = [
         (ConditionType::Ready, ready),
@@ -47,6 +56,7 @@ pub(super) fn conditions(
         (ConditionType::Recovery, recovery(observed, roster, outcome)),
         (ConditionType::DataLost, data_lost(outcome)),
         (ConditionType::EvenSize, even_size(observed)),
+        (ConditionType::QuotaPressure, super::storage::quota_pressure(observed)),
     ];
     let asleep = is_asleep(observed, outcome);
     // Nobody is there to tell, and nobody is to be.
@@ -58,7 +68,14 @@ pub(super) fn conditions(
     };
     let (before, generation, now) = (&observed.status, observed.generation, observed.now);
     let level = feature_level::condition(observed).map(|verdict| (ConditionType::FeatureLevelReady, verdict));
-    let conditions = verdicts.into_iter().chain(level);
+    let conditions = verdicts
+        .into_iter()
+        .chain(auth.map(|verdict| (ConditionType::AuthReady, verdict)))
+        .chain(super::tls::condition(observed).map(|verdict| (ConditionType::TLSReady, verdict)))
+        .chain(level);
+    let conditions = conditions
+        .map(|(kind, verdict)| (kind, super::import::adjust(observed, import, kind, verdict)))
+        .chain(import.map(super::import::condition));
     conditions.map(|(kind, verdict)| condition(before, generation, now, kind, told(verdict))).collect()
 }
 
@@ -106,6 +123,10 @@ fn condition(
 
 fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<'_>) -> Verdict {
     use ConditionReason::{NotFormed, QuorumHealthy, QuorumLost, StaleView};
+    if crate::auth::is_locked_out(observed) && roster.is_none() {
+        let message = crate::auth::rejection_message(observed);
+        return (ConditionStatus::Unknown, ConditionReason::CredentialRejected, message);
+    }
     if let Some(roster) = roster {
         let (healthy, voters) = (roster.healthy_voters(), roster.voters());
         return (ConditionStatus::True, QuorumHealthy, format!("{healthy} of {voters} voters are healthy"));
@@ -125,9 +146,8 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
     let running = observed.processes.values().any(|process| process.state == ProcessState::Running);
     let answers = observed.answers.values().any(|answer| !matches!(answer, Answer::Silent { .. }));
     if running && !answers {
-        let message = "members are running, but the operator cannot reach any of them; check the network, \
-             and that authentication is disabled"
-            .to_owned();
+        let message =
+            "members are running, but the operator cannot reach any of them; check the network".to_owned();
         return (ConditionStatus::Unknown, StaleView, message);
     }
     (ConditionStatus::False, QuorumLost, "no member can reach a quorum".to_owned())
@@ -186,6 +206,9 @@ fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdi
         Outcome::Planned { plan, .. } => plan,
     };
     match &plan.reason {
+        Reason::CredentialRejected { detail } => {
+            return degraded(ConditionReason::CredentialRejected, detail.clone());
+        }
         Reason::ForeignDisks { .. } => {
             return degraded(ConditionReason::ForeignDisks, plan.reason.to_string());
         }

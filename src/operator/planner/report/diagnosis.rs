@@ -58,7 +58,10 @@ fn member_causes<'a>(
                 let grace = if process.node.is_some() { CREATION_GRACE } else { STARTUP_GRACE };
                 is_older(observed, process, grace).then_some(detail.as_str())
             }
-            _ => process.down().filter(|_| is_degraded || is_older(observed, process, STARTUP_GRACE)),
+            _ => process
+                .down()
+                .or(process.sidecar_failure.as_deref())
+                .filter(|_| is_degraded || is_older(observed, process, STARTUP_GRACE)),
         };
         Some((name, cause?))
     });

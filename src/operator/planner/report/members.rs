@@ -217,7 +217,7 @@ pub(super) fn pending_changes(validated: &Validated, observed: &Observed) -> Vec
     let mut changes: BTreeMap<(&str, String, Option<String>), Vec<String>> = BTreeMap::new();
     // With what waits until the other half of the timing is everywhere.
     let in_the_end = KvorumClusterSpec { timing: timing::wanted(observed), ..validated.spec.clone() };
-    let in_the_end = Settings::of(&in_the_end);
+    let in_the_end = Settings::of(&in_the_end).with_credentials(validated.settings.has_credentials());
     for (name, process) in &observed.processes {
         if process.state.is_stopping() {
             continue;

@@ -6,9 +6,12 @@ mod data;
 mod diagnosis;
 mod feature_level;
 mod history;
+mod import;
 mod members;
 mod network;
 mod recovery;
+mod storage;
+mod tls;
 
 use std::time::Duration;
 
@@ -44,7 +47,16 @@ impl Report {
     #[doc(hidden)]
     pub fn warnings(&self, previous: &KvorumClusterStatus) -> Vec<Event> {
         let is_problem = |condition: &&Condition| match condition.kind {
-            ConditionType::Degraded | ConditionType::QuorumLost => condition.status == ConditionStatus::True,
+            ConditionType::QuotaPressure | ConditionType::Degraded | ConditionType::QuorumLost => {
+                condition.status == ConditionStatus::True
+            }
+            ConditionType::AuthReady => matches!(
+                condition.reason,
+                ConditionReason::AuthFailed
+                    | ConditionReason::AuthWithoutTLS
+                    | ConditionReason::PasswordUnavailable
+            ),
+            ConditionType::TLSReady => tls::is_warning(condition.reason),
             ConditionType::Progressing => condition.reason == ConditionReason::AwaitingConfirmation,
             _ => false,
         };
@@ -57,6 +69,9 @@ impl Report {
                 warnings.push(Event { warning: true, reason, note: problem.message.clone() });
             }
         }
+        let skipped = import::warning(previous, &self.status)
+            .filter(|new| self.event.iter().chain(&warnings).all(|event| event.reason != new.reason));
+        warnings.extend(skipped);
         let changes =
             self.status.pending_changes.iter().filter(|change| !previous.pending_changes.contains(change));
         warnings.extend(changes.filter_map(|change| {
@@ -105,7 +120,9 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
         Outcome::Refused { .. } => observed.status.pending_changes.clone(),
         Outcome::Planned { validated, .. } => members::pending_changes(validated, observed),
     };
-    let conditions = conditions::conditions(observed, roster.as_ref(), outcome, &pending);
+    let decision = crate::import::decide(observed);
+    let conditions = conditions::conditions(observed, roster.as_ref(), outcome, &pending, decision.as_ref());
+    let (bootstrap, imported) = (&observed.spec.bootstrap, decision.map(|decision| decision.status));
     let operation = operation(observed, outcome);
     let holds = |held: &Condition| held.status == ConditionStatus::True;
     let settled = conditions.iter().any(|held| held.kind == ConditionType::Ready && holds(held));
@@ -113,7 +130,9 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
     let given_up = outcome.plan().is_some_and(is_given_up);
     let status = KvorumClusterStatus {
         observed_generation: observed.generation,
-        phase: Some(phase(&conditions, outcome)),
+        phase: Some(import::phase(observed, phase(&conditions, outcome))),
+        restore: imported.clone().filter(|_| bootstrap.restore.is_some()).map(|status| status.import),
+        migration: imported.filter(|_| bootstrap.migrate.is_some()),
         cluster_id: match outcome.plan() {
             // Disks that are not taken over do not make it theirs, else the next pass took it for formed.
             Some(Plan { reason: Reason::ForeignDisks { .. }, .. }) => observed.status.cluster_id.clone(),
@@ -128,13 +147,19 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
             Outcome::Planned { validated, plan, .. } => founding(validated, observed, plan),
         },
         leader: members.iter().find(|member| member.leader).map(|member| member.name.clone()),
+        endpoints: tls::endpoints(observed, &members),
+        tls: tls::status(observed),
         version: members::common_version(observed),
         kvorum_version: members::release(observed, roster.as_ref()).filter(|_| !given_up),
         feature_level: cluster_level(observed)
             .and_then(|level| level.0.try_into().ok())
             .filter(|_| !given_up),
+        auth: crate::auth::status(observed),
+        credentials_secret: crate::auth::uses_credentials(observed)
+            .then(|| crate::auth::credentials_secret_name(&observed.cluster.name)),
         image: observed.status.image.clone(),
         provisioned_size: members::provisioned_size(observed),
+        storage: storage::usage(observed).filter(|_| !given_up),
         replicas: members::voters(&members, roster.as_ref()),
         ready_members: Some(format!("{ready}/{}", observed.spec.replicas)),
         selector: Some(selector(&observed.cluster.name)),
@@ -311,7 +336,10 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
     if reason == ConditionReason::NoEndpoints {
         return None;
     }
-    let warning = held != ConditionStatus::True && reason != ConditionReason::Maintaining;
+    let warning = held != ConditionStatus::True
+        && reason != ConditionReason::AuthPending
+        && reason != ConditionReason::Maintaining
+        && !import::is_progress(reason);
     Some(Event { warning, reason: format!("{reason:?}"), note: message })
 }
 

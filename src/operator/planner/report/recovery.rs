@@ -10,6 +10,7 @@ use kvorum_api::{
 use kvorum_core::recovery::{self, LogId, Verdict};
 
 use super::Outcome;
+use crate::auth::is_locked_out;
 use crate::observed::Observed;
 use crate::plan::{Roster, record, record_change, take_back};
 use crate::reason::{Reason, RecoveryStage};
@@ -46,7 +47,7 @@ pub(super) fn recovery(
                 Some(OperationKind::Form | OperationKind::Hibernate | OperationKind::Wake)
             );
             // Whoever pauses the operator may recover by hand meanwhile; what comes of it is waited for anew.
-            if observed.spec.hibernate || plan.reason == Reason::Paused {
+            if observed.spec.hibernate || plan.reason == Reason::Paused || is_locked_out(observed) {
                 told.since = None;
             } else if observed.cluster_id().is_some() && !excused && told.since.is_none() {
                 told.since = Some(Time(observed.now));
@@ -81,6 +82,7 @@ fn in_progress(observed: &Observed, reason: &Reason, told: &mut RecoveryStatus) 
         Reason::Recover { stage: RecoveryStage::Rebuilding { .. }, .. } => {}
         // Nothing was decided on while nothing may be changed, or something around the members comes first.
         Reason::Paused | Reason::Hibernated | Reason::Deleting | Reason::Drift => {}
+        _ if is_locked_out(observed) => {}
         _ => told.plan = None,
     }
 }

@@ -3,6 +3,7 @@
 mod data;
 mod diagnosis;
 mod network;
+mod storage;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,6 +46,8 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         last: LogIndex(10),
         applied: LogIndex(10),
         no_space: false,
+        used_bytes: 0,
+        quota_bytes: 0,
         corrupt: false,
         position: None,
         epoch: None,
@@ -64,6 +67,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         tried_again: false,
         created: None,
         quota_outdated: false,
+        sidecar_failure: None,
         settings: Settings::default(),
         holds: false,
         ask_at: Some(addressing.client_url(name)),
@@ -83,6 +87,7 @@ pub(crate) fn look(silent: &[u32]) -> Observed {
         token: None,
         quarantined: None,
         retired: false,
+        tls: Default::default(),
     };
     let disk = |name: &MemberName| crate::Disk::usable(Some(mark(name)));
     Observed {

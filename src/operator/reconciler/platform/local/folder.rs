@@ -13,6 +13,7 @@ use kvorum_api::{KvorumClusterSpec, KvorumClusterStatus};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::import::JobKind;
 use crate::names::{MemberName, discovery_name};
 use crate::observed::{Disk, DiskMark};
 
@@ -110,10 +111,12 @@ impl Folder {
 
     /// Where what belongs to a process lies.
     pub(super) fn home(&self, name: &str) -> PathBuf {
-        match name == discovery_name(&self.cluster.lock().name) {
-            true => self.path.join("discovery"),
-            false => self.path.join("members").join(name),
+        let cluster = self.cluster.lock().name.clone();
+        if name == discovery_name(&cluster) {
+            return self.path.join("discovery");
         }
+        let is_job = JobKind::ALL.iter().any(|kind| kind.name(&cluster) == name);
+        self.path.join(if is_job { "jobs" } else { "members" }).join(name)
     }
 
     /// What the process itself writes.

@@ -8,28 +8,34 @@
 //! DIR/members/NAME/mark.json what is known of the disk from outside
 //! DIR/members/NAME/data      the member's own
 //! DIR/members/NAME/log       what it printed
+//! DIR/secrets/NAME/KEY       certificates and credentials
 //! DIR/discovery              the same of a discovery service, while the cluster forms by one
+//! DIR/jobs/NAME              the log, result and scratch space of a restore or migration
 //! ```
 
 mod document;
 mod folder;
+mod import;
 mod process;
 mod records;
 mod run;
 mod screen;
+pub(crate) mod secrets;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use kvorum_api::{KvorumClusterStatus, RetentionPolicy};
+use kvorum_api::{ImportFailure, KvorumClusterStatus, RetentionPolicy};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::folder::Folder;
 use self::process::Processes;
-use super::{Event, Platform, PlatformError, Report};
+use self::secrets::SecretDirectory;
+use super::{Event, Platform, PlatformError, Report, Secret, SecretData};
 use crate::arguments::{Place, arguments, environment};
+use crate::import::{JobKind, JobRequest, Jobs};
 use crate::names::{Addressing, CONFIRM_EMPTY, CONFIRM_RECOVERY, MemberName, REPLACE, discovery_name};
 use crate::observed::{Confirmed, DiskMark, Identity, Observed, Registry};
 use crate::step::{Launch, Step, Surroundings};
@@ -56,6 +62,10 @@ impl Local {
         Addressing::Loopback { base_port: self.folder.cluster().base_port }
     }
 
+    fn secrets_dir(&self) -> PathBuf {
+        self.folder.members().with_file_name("secrets")
+    }
+
     fn start(&self, validated: &Validated, launch: &Launch) -> Result<(), PlatformError> {
         let member = &launch.member;
         self.folder
@@ -63,6 +73,7 @@ impl Local {
             .map_err(|error| failed("create the data directory of", member, error))?;
         let place = Place {
             data: self.folder.data(&member.to_string()).display().to_string(),
+            secrets: self.secrets_dir().display().to_string(),
             listen_on: None,
             metrics_url: None,
             quota_bytes: None,
@@ -77,6 +88,10 @@ impl Local {
             command.env_remove(name);
         }
         command.args(arguments).envs(env);
+        if launch.settings.has_credentials() {
+            let secret = self.secrets_dir().join(crate::auth::credentials_secret_name(&validated.name));
+            command.env(crate::auth::CREDENTIALS_VARIABLE, secret.join(crate::auth::HASHES_KEY));
+        }
         let started =
             self.processes.start(&self.folder, &member.to_string(), command, &launch.settings, launch.hold);
         started.map_err(|error| failed("start", member, error))
@@ -128,12 +143,15 @@ impl Local {
     }
 
     fn make_known(&self, report: &Report) -> Result<(), PlatformError> {
+        // The other warnings also change the Ready condition, which is already shown.
+        let mut warnings = report.warnings(&self.status.lock());
+        warnings.retain(|warning| warning.reason == "AuthWithoutTLS");
         if *self.status.lock() != report.status {
             let written = self.folder.write_status(&report.status);
             written.map_err(|error| PlatformError::new("write the status", error))?;
             *self.status.lock() = report.status.clone();
         }
-        self.news.lock().extend(report.event.clone());
+        self.news.lock().extend(warnings.into_iter().chain(report.event.clone()));
         self.published.notify_one();
         Ok(())
     }
@@ -181,7 +199,10 @@ impl Platform for Local {
             measured: Vec::new(),
             releases: Default::default(),
             guards: BTreeMap::new(),
+            import: Default::default(),
             compared: None,
+            tls: Default::default(),
+            auth: Default::default(),
         };
         Ok((observed, marks))
     }
@@ -240,8 +261,45 @@ impl Platform for Local {
             | Step::AddLearner { .. }
             | Step::Promote { .. }
             | Step::MoveLeader { .. }
+            | Step::UpdatePeerUrl { .. }
             | Step::Remove { .. } => Ok(()),
         }
+    }
+
+    async fn import_jobs(&self, observed: &Observed) -> Result<Jobs, PlatformError> {
+        self.read_jobs(observed).map_err(|error| PlatformError::new("read the import jobs", error))
+    }
+
+    async fn start_import_job(
+        &self,
+        request: &JobRequest,
+        observed: &Observed,
+        _: &Self::Found,
+    ) -> Result<(), ImportFailure> {
+        self.start_job(request, observed)
+    }
+
+    async fn remove_import_job(&self, kind: JobKind, observed: &Observed) -> Result<(), PlatformError> {
+        let name = kind.name(&observed.cluster.name);
+        self.remove_job(&name).map_err(|error| PlatformError::new(format!("remove {name}"), error))
+    }
+
+    async fn read_secret(&self, name: &str) -> Result<Option<Secret>, PlatformError> {
+        SecretDirectory(self.secrets_dir()).read(name)
+    }
+
+    async fn write_secret(
+        &self,
+        _: &Identity,
+        name: &str,
+        data: SecretData,
+        previous: Option<&Secret>,
+    ) -> Result<(), PlatformError> {
+        SecretDirectory(self.secrets_dir()).write(name, &data, previous)
+    }
+
+    async fn delete_secret(&self, name: &str, secret: &Secret) -> Result<(), PlatformError> {
+        SecretDirectory(self.secrets_dir()).delete(name, secret)
     }
 
     async fn publish(&self, report: &Report, _: &Observed, _: &Self::Found) -> Result<(), PlatformError> {

@@ -34,7 +34,7 @@ const CAME_UP_AFTER: Duration = Duration::from_secs(10);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// The processes of the members, and of the discovery service, by name.
+/// The processes of the members, the discovery service and the import jobs, by name.
 #[derive(Clone, Default)]
 pub(super) struct Processes {
     entries: Arc<Mutex<BTreeMap<String, Entry>>>,
@@ -102,6 +102,7 @@ impl Processes {
             let process = Process {
                 created: entry.created,
                 quota_outdated: false,
+                sidecar_failure: None,
                 state: entry.told(),
                 tried_again: entry.is_tried_again(),
                 settings: entry.settings.clone(),
@@ -127,6 +128,11 @@ impl Processes {
             settings: entry.settings.clone(),
             ask_at: running.then(|| addressing.discovery_url(cluster)),
         })
+    }
+
+    /// Returns `None` if the process was never started or has been stopped.
+    pub(super) fn state(&self, name: &str) -> Option<ProcessState> {
+        self.entries.lock().get(name).map(Entry::told)
     }
 
     /// Starts the process, unless it runs. Its output goes to its log.
@@ -295,8 +301,9 @@ fn left_behind(pid: i32, folder: &Folder, name: &str) -> io::Result<Option<(Pid,
         Err(error) => return Err(error.into()),
     };
     let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).unwrap_or_default();
-    let data = format!("--data-dir={}", folder.data(name).display());
-    let ours = String::from_utf8_lossy(&line).split('\0').any(|argument| argument == data);
+    let flags = ["data-dir", "scratch-dir"].map(|flag| format!("--{flag}={}", folder.data(name).display()));
+    let ours =
+        String::from_utf8_lossy(&line).split('\0').any(|argument| flags.iter().any(|flag| flag == argument));
     Ok(ours.then_some((pid, process)))
 }
 

@@ -13,6 +13,7 @@ use tokio::net::UdpSocket;
 use crate::names::{Addressing, MemberName};
 
 const SERVICE: &str = "_etcd-server._tcp";
+const TLS_SERVICE: &str = "_etcd-server-ssl._tcp";
 
 /// No question is larger.
 const QUESTION_BYTES_MAX: usize = 1024;
@@ -40,16 +41,24 @@ impl Records {
 
     /// Answers for as long as it is polled.
     pub(super) async fn serve(self) {
-        let name = format!("{SERVICE}.{}", self.addressing.records_domain(&self.cluster));
+        let domain = self.addressing.records_domain(&self.cluster);
         let mut question = [0; QUESTION_BYTES_MAX];
         loop {
             let Ok((length, from)) = self.socket.recv_from(&mut question).await else { continue };
+            let name = format!("{}.{domain}", if self.uses_tls() { TLS_SERVICE } else { SERVICE });
             // Who is not answered asks again.
             let ports = self.ports().unwrap_or_default();
             if let Some(answer) = answer(&question[..length], &name, &ports) {
                 let _ = self.socket.send_to(&answer, from).await;
             }
         }
+    }
+
+    fn uses_tls(&self) -> bool {
+        let members = fs::read_dir(&self.members).into_iter().flatten().flatten();
+        let mut marks =
+            members.filter_map(|entry| super::folder::read(&entry.path().join("mark.json")).ok()?);
+        marks.any(|mark: crate::DiskMark| !mark.retired && !mark.tls.is_off())
     }
 
     /// The peer ports of the members that were begun.
