@@ -11,15 +11,14 @@ use serde::{Deserialize, Serialize};
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// `Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced),
-    /// `Available` (a quorum is serving), `Progressing` (an
-    /// operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator
-    /// did not create), `QuotaPressure` (near the space quota),
-    /// `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is
-    /// left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is
-    /// too short for the network), `TLSReady` (TLS is enforced with valid certificates),
-    /// `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the
-    /// desired feature level). Later releases may add types.
+    /// `Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced), `Available` (a quorum
+    /// is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift`
+    /// (has members that the operator did not create), `QuotaPressure` (near the space quota), `QuorumLost`,
+    /// `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash
+    /// mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network),
+    /// `TLSReady` (TLS is enforced with valid certificates), `DataImported` (the restore or migration has
+    /// completed), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature
+    /// level). Later releases may add types.
     #[serde(rename = "type")]
     #[schemars(with = "String", length(min = 1, max = 316))]
     pub kind: ConditionType,
