@@ -3,9 +3,10 @@
 #
 #   install.sh etcd         etcd 3.7 and 3.5, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, helm and Debian's container packages (needs root)
-#   install.sh all          both of the above, and SeaweedFS (the default)
+#   install.sh all          both of the above, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
 #   install.sh helm         helm and CoreDNS only
+#   install.sh prometheus   Prometheus and promtool
 #   install.sh lint         shellcheck and cargo-deny
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
@@ -29,7 +30,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples) ;;
-    benchmark | cert-manager | go | kvorum-0.1) ;;
+    benchmark | cert-manager | prometheus | go | kvorum-0.1) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -44,7 +45,7 @@ main() {
   case $wanted in etcd | all) install_parts etcd etcd-3.5; install_optional discovery ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
   case $wanted in
-    all) install_seaweedfs ;;
+    all) install_seaweedfs; install_parts prometheus ;;
     stores) need_programs curl npm; install_seaweedfs; install_parts azurite ;;
     helm) install_parts addons ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
@@ -54,7 +55,7 @@ main() {
       install_parts python java
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint | mutants | benchmark | cert-manager | kvorum-0.1) install_parts "$wanted" ;;
+    lint | mutants | benchmark | cert-manager | prometheus | kvorum-0.1) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
