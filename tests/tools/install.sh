@@ -7,6 +7,9 @@
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
 #   install.sh helm         helm and CoreDNS only
 #   install.sh prometheus   Prometheus and promtool
+#   install.sh kube-clients Kubernetes, helm and etcd 3.7, without the container packages
+#   install.sh push         helm and skopeo (needs root if skopeo is missing)
+#   install.sh dist         helm, skopeo and docker-registry (needs root if skopeo, jq or ip is missing)
 #   install.sh lint         shellcheck and cargo-deny
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
@@ -31,6 +34,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples) ;;
     benchmark | cert-manager | prometheus | go | kvorum-0.1) ;;
+    kube-clients | push | dist) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -48,6 +52,9 @@ main() {
     all) install_seaweedfs; install_parts prometheus ;;
     stores) need_programs curl npm; install_seaweedfs; install_parts azurite ;;
     helm) install_parts addons ;;
+    kube-clients) need_programs curl; install_parts etcd kube addons ;;
+    push) need_programs skopeo; install_parts addons ;;
+    dist) need_programs skopeo jq ip:iproute2; install_parts addons registry ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
     conformance) need_programs curl ip:iproute2; install_parts etcd etcd-tests ;;
     examples)
