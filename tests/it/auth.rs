@@ -2,7 +2,9 @@
 
 mod advisories;
 mod cluster;
+mod operator;
 mod routes;
+mod service;
 mod tokens;
 
 use std::sync::LazyLock;
@@ -54,11 +56,12 @@ fn grpc_frame(message: &impl Message) -> Vec<u8> {
 struct Caller {
     url: String,
     token: Option<String>,
+    metadata: Option<(&'static str, &'static str)>,
 }
 
 impl Caller {
     fn anonymous(url: &str) -> Caller {
-        Caller { url: url.to_owned(), token: None }
+        Caller { url: url.to_owned(), token: None, metadata: None }
     }
 
     fn with_token(&self, token: &str) -> Caller {
@@ -113,6 +116,10 @@ impl Caller {
         let mut request = http::Request::builder().method(method).uri(format!("{}{path}", self.url));
         if is_grpc {
             request = request.header("content-type", "application/grpc").header("te", "trailers");
+        }
+        if let Some((name, value)) = self.metadata {
+            let prefix = if path.starts_with("/v3/") { "grpc-metadata-" } else { "" };
+            request = request.header(format!("{prefix}{name}"), value);
         }
         request = match &self.token {
             Some(token) if is_grpc => request.header("token", token),

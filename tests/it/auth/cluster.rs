@@ -68,7 +68,11 @@ fn an_operator_without_credentials_only_restarts_stopped_members() {
         let before = local.processes();
         let Callers { root, .. } = enable_auth(&local.client_url(0)).await;
         local
-            .condition_becomes(ConditionType::Available, ConditionStatus::Unknown, ConditionReason::StaleView)
+            .condition_becomes(
+                ConditionType::Available,
+                ConditionStatus::Unknown,
+                ConditionReason::CredentialRejected,
+            )
             .await;
         // Let the detection window pass.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;

@@ -9,7 +9,7 @@ use crate::common::bench::{Turn, our_story};
 /// Returns the expected auth error for an invalid token, no token, `app` and root. A new RPC is root-only.
 fn expected_errors(method: &str) -> [Option<&'static str>; 4] {
     match method {
-        "Auth/Authenticate" | "Health/Check" | "Health/Watch" => [None; 4],
+        "Auth/Authenticate" | "Health/Check" | "Health/Watch" | "Standby/Status" => [None; 4],
         "Auth/AuthStatus" => [Some(INVALID_TOKEN), None, None, None],
         "Cluster/MemberList" | "Lease/LeaseGrant" | "Maintenance/Status" => {
             [Some(INVALID_TOKEN), Some(NO_USER), None, None]
@@ -19,7 +19,7 @@ fn expected_errors(method: &str) -> [Option<&'static str>; 4] {
 }
 
 /// Returns a request that concerns the key `secret/1` or its lease, if the method can.
-fn request(method: &str) -> Value {
+pub(super) fn request(method: &str) -> Value {
     let (key, name) = (base64("secret/1"), base64("secret"));
     match method.split_once('/').unwrap() {
         ("KV", "Compact") => json!({}),

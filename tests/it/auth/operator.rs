@@ -1,0 +1,186 @@
+//! `spec.auth` under the local operator.
+
+use std::fs;
+use std::path::PathBuf;
+
+use kvorum::api::ConditionReason::{AuthEnforced, AuthWithoutTLS, PasswordUnavailable};
+use kvorum::api::ConditionStatus::{False, True};
+use kvorum::api::ConditionType::{AuthReady, Ready};
+use kvorum::client::{Client, Identity, Names, Tls, User};
+use kvorum::proto::etcdserverpb as pb;
+use serde_json::json;
+
+use super::{Caller, DENIED, LIMIT, NO_USER, PASSWORD, base64, shell, start_with_auth};
+use crate::common::bench::{Turn, our_story};
+use crate::common::call::{answer, range};
+use crate::common::load::put;
+use crate::common::member::{PATIENCE, TIMEOUTS};
+use crate::common::wait::{holds, until};
+use crate::local::{Local, condition};
+
+const ROLES: &str = "roles: [{name: app, permissions: [{access: ReadWrite, prefix: app/}]}]";
+
+fn secret(local: &Local, path: &str) -> PathBuf {
+    local.folder.join("secrets").join(path)
+}
+
+fn read_secret(local: &Local, path: &str) -> String {
+    fs::read_to_string(secret(local, path)).unwrap_or_default()
+}
+
+async fn log_in(local: &Local, name: &str, secret: &str) -> Caller {
+    let anonymous = Caller::anonymous(&local.client_url(0));
+    let response = until(&format!("{name} to log in"), PATIENCE, async || {
+        let password = read_secret(local, &format!("{secret}/password"));
+        anonymous.call("Authenticate", json!({"name": name, "password": password})).await
+    })
+    .await;
+    anonymous.with_token(response["token"].as_str().unwrap())
+}
+
+/// A new operator reconciles at once, and remembers nothing.
+fn restart_operator(local: &mut Local) {
+    local.kill_operator();
+    local.start();
+}
+
+#[test]
+fn auth_is_turned_on_repaired_and_turned_off_in_a_running_cluster() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let spec = |users: &str| format!("{{auth: {{{ROLES}, users: [{users}]}}}}");
+        let mut local = Local::born(bench, "{}").await;
+        let anonymous = Caller::anonymous(&local.client_url(0));
+        let status = local.settle(&spec("{name: app, roles: [app]}"), 3).await;
+        assert_eq!(anonymous.put("key").await.unwrap_err(), NO_USER);
+        assert_eq!(condition(&status, AuthReady), (True, AuthWithoutTLS));
+        let processes = local.processes();
+        let (root, app) =
+            (log_in(&local, "root", "db-root").await, log_in(&local, "app", "db-user-app").await);
+        for ordinal in 0..3 {
+            let app = Caller { url: local.client_url(ordinal), ..app.clone() };
+            app.put("app/key").await.unwrap();
+            assert_eq!(app.put("other").await.unwrap_err(), DENIED);
+        }
+
+        // Drift is repaired without revoking the tokens of unchanged passwords.
+        local.kill_operator();
+        for (method, request) in [
+            ("UserAdd", json!({"name": "manual", "password": PASSWORD})),
+            ("UserGrantRole", json!({"user": "app", "role": "root"})),
+            (
+                "RoleGrantPermission",
+                json!({"name": "app", "perm": {"permType": "WRITE", "key": base64("other")}}),
+            ),
+            ("UserChangePassword", json!({"name": "root", "password": PASSWORD})),
+        ] {
+            root.call(method, request).await.expect(method);
+        }
+        let old_token = read_secret(&local, "db-credentials/operator");
+        fs::remove_dir_all(secret(&local, "db-credentials")).unwrap();
+        local.start();
+        until("the drift to be repaired", PATIENCE, async || {
+            let result = app.put("other").await;
+            holds(result == Err(DENIED.to_owned()), result)
+        })
+        .await;
+        let root = log_in(&local, "root", "db-root").await;
+        assert_ne!(read_secret(&local, "db-credentials/operator"), old_token);
+
+        // A missing password delays no other change.
+        local.write(&spec("{name: Given, roles: [app], passwordSecretRef: {name: given}}"));
+        local.condition_becomes(Ready, False, PasswordUnavailable).await;
+        until("app to be removed", PATIENCE, async || holds(!secret(&local, "db-user-app").exists(), ()))
+            .await;
+        assert_eq!(
+            root.call("UserList", json!({})).await.unwrap()["users"],
+            json!(["Given", "manual", "root"])
+        );
+        fs::create_dir(secret(&local, "given")).unwrap();
+        fs::write(secret(&local, "given/password"), PASSWORD).unwrap();
+        restart_operator(&mut local);
+        log_in(&local, "Given", "given").await.put("app/key").await.unwrap();
+        let output = format!("{:?}{}", local.ready().await, local.told());
+        for path in ["db-root/password", "given/password", "db-credentials/operator"] {
+            assert!(!output.contains(&read_secret(&local, path)), "{path} was disclosed");
+        }
+        assert_eq!(local.processes(), processes);
+        assert!(local.told().contains("! AuthWithoutTLS"), "{}", local.told());
+
+        let status = local.settle("{}", 3).await;
+        assert_eq!((status.auth, status.credentials_secret), (None, None));
+        assert_eq!(anonymous.call("UserList", json!({})).await.unwrap()["users"], json!(["manual", "root"]));
+        local.stop().await;
+    });
+}
+
+#[test]
+fn restored_users_are_kept() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (source, _) = start_with_auth(bench, &[]).await;
+        let (ctl, url) = (env!("CARGO_BIN_EXE_kvorumctl"), &source.client_url);
+        shell(bench, &format!("'{ctl}' --endpoints={url} --user=root:{PASSWORD} snapshot save source.db"))
+            .await;
+        let spec = json!({
+            "replicas": 1, "auth": {"users": [{"name": "declared"}]},
+            "bootstrap": {"restore": {"directory": bench.folder(), "snapshot": "source.db"}},
+        });
+        let mut local = Local::born(bench, &spec.to_string()).await;
+        let root = log_in(&local, "root", "db-root").await;
+        assert_eq!(
+            root.call("UserList", json!({})).await.unwrap()["users"],
+            json!(["app", "declared", "root"])
+        );
+        root.log_in("app").await.put("app/key").await.unwrap();
+        local.stop().await;
+    });
+}
+
+fn tls_client(local: &Local, ordinal: u32, secret_name: &str) -> Client {
+    let file = |key| secret(local, secret_name).join(key);
+    let identity = Some(Identity { certificate: file("tls.crt"), key: file("tls.key") });
+    let tls = Tls { ca: Some(file("ca.crt")), identity, ..Tls::default() };
+    let url = local.client_url(ordinal).replace("http:", "https:");
+    Client::connect_with(tls, Names::default(), [url], TIMEOUTS).unwrap()
+}
+
+#[test]
+fn scaling_replacement_and_recovery_work_with_tls_and_auth() {
+    our_story(Turn::Shared, 2 * LIMIT, async |bench| {
+        let spec = |replicas: usize| {
+            format!(
+                "{{replicas: {replicas}, tls: {{}}, recovery: {{detectionWindowSeconds: 1}}, \
+                 auth: {{{ROLES}, users: [{{name: app, roles: [app], authentication: Certificate}}]}}}}"
+            )
+        };
+        let mut local = Local::born(bench, &spec(2)).await;
+        put(&tls_client(&local, 0, "db-user-app-tls"), "app/key", "kept").await;
+        local.settle(&spec(3), 3).await;
+        local.lose_disks(&[0]);
+        local.voters_become(&["db-1", "db-2", "db-3"]).await;
+        local.settle(&spec(2), 2).await;
+
+        until("the membership to be recorded", PATIENCE, async || {
+            let membership = local.status()?.recovery.and_then(|recovery| recovery.membership);
+            holds(
+                membership.as_ref().is_some_and(|recorded| recorded.managed && !recorded.changing),
+                membership,
+            )
+        })
+        .await;
+        local.lose_disks(&[1]);
+        local.voters_become(&["db-2", "db-4"]).await;
+        let status = local.ready().await;
+        assert_eq!(condition(&status, AuthReady), (True, AuthEnforced));
+        assert_eq!(status.recovery.unwrap().history.len(), 1);
+
+        let (app, shared) =
+            (tls_client(&local, 4, "db-user-app-tls"), tls_client(&local, 4, "db-client-tls"));
+        let request = crate::range_request("app/key");
+        assert_eq!(range(&app, &request).await.kvs[0].value, "kept");
+        assert_eq!(answer(async || shared.range(&request).await).await.unwrap_err().text(), Some(DENIED));
+        let root = shared
+            .as_user(User { name: "root".to_owned(), password: read_secret(&local, "db-root/password") });
+        assert_eq!(root.call(&pb::AuthUserListRequest {}).await.unwrap().users, ["app", "root"]);
+        local.stop().await;
+    });
+}
