@@ -62,6 +62,40 @@ metrics:
     enabled: true
     annotations: {}
 
+# Covers the operator and every cluster that it watches. See docs/monitoring.md.
+monitoring:
+  # PodMonitors for the members and the operator. Needs Prometheus Operator.
+  podMonitor:
+    enabled: false
+    # Labels that your Prometheus selects PodMonitors by.
+    labels: {}
+    # Both default to the settings of Prometheus.
+    interval: ""
+    scrapeTimeout: ""
+    # A cluster's job is NAMESPACE/PREFIX-NAME. etcd's dashboard and alerts select jobs that contain "etcd".
+    jobPrefix: etcd
+    # Appended to the built-in rules of both PodMonitors.
+    relabelings: []
+    metricRelabelings: []
+  # A PrometheusRule. Its rules need the labels that the PodMonitors add.
+  alerts:
+    enabled: false
+    # Labels that your Prometheus selects PrometheusRules by.
+    labels: {}
+    # Labels to add to every alert.
+    alertLabels: {}
+    # URL of Kvorum's docs directory. If empty, runbook_url is a path in the repository.
+    runbookBaseUrl: ""
+    # By alert name: enabled, threshold, for, labels and annotations.
+    overrides: {}
+  # A ConfigMap for Grafana's dashboard sidecar, with the label grafana_dashboard: "1".
+  dashboard:
+    enabled: false
+    # Defaults to the operator's namespace.
+    namespace: ""
+    labels: {}
+    annotations: {}
+
 resources:
   requests:
     cpu: 20m
