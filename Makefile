@@ -85,9 +85,10 @@ long-migration: tools
 	tests/tools/install.sh kube
 	cargo test $(BUILD) --test it -- --ignored migration::
 
+# One test at a time, because newer SeaweedFS builds also listen on a fixed port.
 long-stores:
 	tests/tools/install.sh stores
-	cargo test $(BUILD) --test ctl -- --ignored backup::
+	cargo test $(BUILD) --test ctl -- --ignored --test-threads 1 backup::
 
 long-memory: build
 	tests/tools/install.sh faults

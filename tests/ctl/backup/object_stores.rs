@@ -26,7 +26,10 @@ fn launch(bench: &Bench, program: &str, line: &str) -> Launch {
     Launch {
         program: tool(program),
         arguments: line.split(' ').map(str::to_owned).collect(),
-        environment: vec![("AZURITE_ACCOUNTS".into(), format!("account:{SECRET}"))],
+        environment: vec![
+            ("AZURITE_ACCOUNTS".into(), format!("account:{SECRET}")),
+            ("WEED_S3_SSE_KEY".into(), SECRET.into()),
+        ],
         folder: bench.folder().to_owned(),
         log: bench.log_file(program),
     }
