@@ -25,26 +25,28 @@ pub(crate) struct Bench {
     root: PathBuf,
     tools: PathBuf,
     kubeconfig: PathBuf,
+    pub(crate) is_external: bool,
     pub(crate) api: Api,
     started: Instant,
 }
 
 impl Bench {
-    /// Starts Kubernetes, or takes the one that runs when `KVORUM_KUBE_KEEP` is set.
-    pub(crate) fn start(runtime: Handle) -> Result<Bench> {
+    /// Connects with the `external` kubeconfig, or starts the test Kubernetes. `KVORUM_KUBE_KEEP` reuses a running one.
+    pub(crate) fn start(runtime: Handle, external: Option<PathBuf>) -> Result<Bench> {
         let started = Instant::now();
         let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
         let home = std::env::var("HOME").unwrap_or_default();
         let tools = std::env::var("KVORUM_TOOLS_BIN").unwrap_or(format!("{home}/.cache/kvorum-tools/bin"));
         let state = std::env::var("KVORUM_KUBE_DIR").unwrap_or("/var/lib/kvorum-kube".into());
-        let kubeconfig = Path::new(&state).join("kubeconfig");
-        if !(keeps() && kubeconfig.exists()) {
+        let is_external = external.is_some();
+        let kubeconfig = external.unwrap_or_else(|| Path::new(&state).join("kubeconfig"));
+        if !(is_external || (keeps() && kubeconfig.exists())) {
             say(started, "starting kubernetes");
             let server = std::env::var("KVORUM_KUBE_SERVER").unwrap_or(env!("CARGO_BIN_EXE_kvorum").into());
             run(Command::new(root.join("tests/kube/up.sh")).env("KVORUM_KUBE_SERVER", server))?;
         }
         let api = Api::connect(&kubeconfig, runtime)?;
-        Ok(Bench { root, tools: tools.into(), kubeconfig, api, started })
+        Ok(Bench { root, tools: tools.into(), kubeconfig, is_external, api, started })
     }
 
     pub(crate) fn stop(&self) -> Result<()> {
@@ -70,6 +72,8 @@ impl Bench {
     pub(crate) fn tool(&self, name: &str) -> Command {
         let mut command = Command::new(self.tools.join(name));
         command.env("KUBECONFIG", &self.kubeconfig);
+        // These would select another cluster for helm alone.
+        command.env_remove("HELM_KUBECONTEXT").env_remove("HELM_KUBEAPISERVER");
         command
     }
 

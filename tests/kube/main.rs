@@ -15,6 +15,7 @@ mod catalog;
 mod clocks;
 mod cluster;
 mod crowd;
+mod external;
 mod failures;
 mod figures;
 mod install;
@@ -50,9 +51,19 @@ const TIMEOUT: Duration = Duration::from_secs(75 * 60);
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
-    let scenarios = catalog::select(&arguments)?;
+    let kubeconfig = external::kubeconfig()?;
+    let (scenarios, skipped) = match kubeconfig {
+        Some(_) => external::select(&arguments)?,
+        None => (catalog::select(&arguments)?, Vec::new()),
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build()?;
-    let bench: &'static Bench = Box::leak(Box::new(Bench::start(runtime.handle().clone())?));
+    let bench: &'static Bench = Box::leak(Box::new(Bench::start(runtime.handle().clone(), kubeconfig)?));
+    if bench.is_external {
+        external::check_unused(bench)?;
+    }
+    if !skipped.is_empty() {
+        bench.say(format!("skipped on an external cluster: {}", skipped.join(", ")));
+    }
     let task = runtime.spawn(run(bench, scenarios));
     // The timer is outside the task, because scenarios block it.
     let outcome =
@@ -60,6 +71,7 @@ fn main() -> Result<ExitCode> {
     // After a failure, the writers may still be running.
     runtime.shutdown_background();
     match outcome {
+        Ok(()) if bench.is_external => external::clean_up(bench).map(|()| ExitCode::SUCCESS),
         Ok(()) => bench.stop().map(|()| ExitCode::SUCCESS),
         Err(error) => {
             bench.explain();
@@ -72,7 +84,9 @@ fn main() -> Result<ExitCode> {
 
 async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
     install::create_namespace(bench)?;
-    if std::env::var_os("KVORUM_KUBE_INSTALLED").is_none() {
+    if bench.is_external {
+        external::install(bench)?;
+    } else if std::env::var_os("KVORUM_KUBE_INSTALLED").is_none() {
         let images = std::env::var("KVORUM_IMAGES").unwrap_or("target/images".into());
         install::load_images(bench, &bench.path(&images))?;
         match scenarios.shared[..] {
