@@ -75,6 +75,8 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("backups", "backup-without-crds", crate::backups::without_crds),
     ("ci", "production", crate::production::sample),
     ("ci", "plugin", crate::plugin::commands),
+    ("ci", "alert-rules", crate::monitoring::rules),
+    ("platform", "monitoring", crate::monitoring::scrape),
     ("security", "auth", crate::auth::lifecycle),
     ("backups", "restore-lost-namespace", crate::restores::lost_namespace),
     ("backups", "restore-bad-source", crate::restores::bad_source),

@@ -21,6 +21,7 @@ mod figures;
 mod install;
 mod mishaps;
 mod mistakes;
+mod monitoring;
 mod object_store;
 mod operators;
 #[path = "../common/page.rs"]
@@ -28,6 +29,7 @@ mod page;
 mod platform;
 mod plugin;
 mod production;
+mod prometheus;
 mod recovery;
 mod restores;
 mod scenes;
