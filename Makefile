@@ -10,7 +10,7 @@ CARGO_TARGET_DIR ?= target
 
 # Each target has a default Cargo profile. PROFILE=name overrides it.
 profile  = $(or $(PROFILE),dev)
-build images bench figures explore: profile = $(or $(PROFILE),release)
+build images dist push bench figures explore: profile = $(or $(PROFILE),release)
 
 BUILD    = --profile $(profile) --target $(HOST)
 BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
@@ -30,21 +30,22 @@ KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platfor
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples availability faults memory crash migration stores \
-                 $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 dist $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 
 .PHONY: help build demo test test-long test-differential explore mutants verify fix generate images bench figures \
+        dist push test-kube-external \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 26
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 27
 	@printf '\nPROFILE=dev or PROFILE=release overrides the Cargo profile of a target.\n'
 	@echo 'Parts of test-long: $(LONG_PARTS)' | fold -s -w 110
 
-build: ## build the three programs (release profile)
+build: ## build the four programs (release profile)
 	$(PROGRAMS)
 
 demo: ## run the operator and a three-member cluster on this machine
@@ -89,6 +90,13 @@ long-migration: tools
 long-stores:
 	tests/tools/install.sh stores
 	cargo test $(BUILD) --test ctl -- --ignored --test-threads 1 backup::
+
+long-dist:
+	tests/tools/install.sh dist
+	$(PROGRAMS)
+	tests/dist/archive.sh $(BIN)
+	tests/dist/registry.sh $(BIN)
+	tests/dist/cargo-install.sh
 
 long-memory: build
 	tests/tools/install.sh faults
@@ -155,6 +163,17 @@ generate: ## update the CRD, install.yaml, the generated docs and the planner tr
 images: build ## build the two images as Docker archives, without a container engine
 	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(IMAGES)
 
+dist: build ## write an archive of the programs, the chart packages and checksums to target/dist
+	tests/tools/install.sh helm
+	manifests/dist.sh $(BIN) $(CARGO_TARGET_DIR)/dist
+
+push: export KVORUM_PLAIN_HTTP = $(PLAIN_HTTP)
+push: ## publish the images and charts to REGISTRY=host/path, and write target/push/install.yaml
+	manifests/push.sh --check "$${REGISTRY:-}"
+	tests/tools/install.sh push
+	$(PROGRAMS)
+	manifests/push.sh "$$REGISTRY" $(BIN) $(CARGO_TARGET_DIR)/push
+
 bench: build tools ## benchmark the server against etcd and update docs/benchmarks.md
 	tests/tools/install.sh benchmark
 	$(BIN)/kvorumctl bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd \
@@ -184,6 +203,16 @@ test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (n
 	$(prepare-kube)
 	$(if $(filter upgrade,$(SCENARIOS)),tests/tools/install.sh kvorum-0.1)
 	KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
+
+# Only test-kube-external may select another cluster, whatever the environment says.
+unexport KVORUM_KUBE_EXTERNAL
+
+test-kube-external: ## run the scenarios that need no node access on the cluster of TEST_KUBECONFIG=file
+	@[[ -f $${TEST_KUBECONFIG:-} ]] || \
+	  { echo "TEST_KUBECONFIG is '$${TEST_KUBECONFIG:-}': name the kubeconfig file of a disposable cluster" >&2; exit 1; }
+	tests/tools/install.sh kube-clients
+	KVORUM_KUBE_EXTERNAL="$$TEST_KUBECONFIG" KVORUM_KUBE_REGISTRY="$${REGISTRY:-}" \
+	  cargo test $(BUILD) --test kube -- $(SCENARIOS)
 
 figures: ## benchmark the operator on Kubernetes and update docs/benchmarks.md (needs root)
 	$(prepare-kube)

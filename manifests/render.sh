@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Renders manifests/install.yaml from the chart, with its default values:
-#   render.sh           writes it
-#   render.sh --check   fails if it is out of date
+#   render.sh                 writes it
+#   render.sh --check         fails if it is out of date
+#   render.sh --print CHART   prints it for another copy of the chart
 # helm is taken from KVORUM_TOOLS_BIN, the cache of tests/tools/install.sh, or PATH.
 set -euo pipefail
 
@@ -21,7 +22,8 @@ main() {
       render | diff --unified "$install" - || fail "manifests/install.yaml is stale: run manifests/render.sh"
       diff --recursive "$root/crds" "$chart/files/crds" || fail "the chart's CRDs are stale: run manifests/render.sh"
       ;;
-    *) fail "usage: render.sh [--check]" ;;
+    --print) chart=${2:?--print needs a chart} render ;;
+    *) fail "usage: render.sh [--check | --print CHART]" ;;
   esac
 }
 
