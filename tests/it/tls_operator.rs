@@ -68,8 +68,9 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
         })
         .await;
         assert!(client_secret(&local).certificate == old.certificate);
-        local.kill_operator();
+        // In this order, because the kernel sends SIGHUP to a stopped process when it is orphaned.
         signal(frozen, Signal::CONT);
+        local.kill_operator();
         local.start();
 
         let mut others = status.endpoints.clone();
