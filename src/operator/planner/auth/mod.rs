@@ -138,6 +138,18 @@ pub fn may_sync(observed: &Observed) -> bool {
         && blocker(observed).is_none()
 }
 
+/// Returns whether enabling auth waits only for something that causes no watch event: the leader raising the
+/// feature level, or a member reloading its credentials.
+pub fn needs_polling(observed: &Observed) -> bool {
+    let mut levels = observed.told().filter_map(|(_, member)| member.levels);
+    observed.spec.auth.is_some()
+        && observed.auth.enabled == Some(false)
+        && observed.auth.credential_error.is_none()
+        && !observed.spec.paused
+        && !observed.awaits_import()
+        && levels.all(|levels| levels.allowed >= FEATURE_LEVEL)
+}
+
 /// Returns what must happen before `spec.auth` can be applied.
 fn blocker(observed: &Observed) -> Option<String> {
     if observed.cluster_id().is_none() {

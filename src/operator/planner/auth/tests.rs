@@ -144,7 +144,7 @@ fn ready_waits_for_auth_and_auth_waits_for_every_member() {
     observed.auth.enabled = Some(false);
     let lagging = observed.auth.accepted_by.pop_last().unwrap();
     assert_eq!(ready_reason(&mut observed), AuthPending);
-    assert!(!may_sync(&observed) && observed.status.auth.is_none());
+    assert!(!may_sync(&observed) && needs_polling(&observed) && observed.status.auth.is_none());
 
     observed.auth.accepted_by.insert(lagging);
     assert_eq!(ready_reason(&mut observed), AuthPending);

@@ -29,6 +29,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between consecutive syncs, in case they fail or another client keeps changing the auth store.
 const RESYNC_DELAY: Duration = Duration::from_secs(1);
 
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// Everything that a reading of the auth store depends on. It is not `Debug` because it holds passwords.
 #[derive(PartialEq)]
 struct Version {
@@ -95,6 +97,9 @@ impl<P: Platform> AuthSync<'_, P> {
             observed.auth.store.as_ref().is_some_and(|store| changes(observed, store).is_empty());
         let is_due = auth::may_sync(observed) && !is_current;
         let is_repeat = std::mem::replace(&mut self.cache.lock().has_just_synced, is_due);
+        if !is_due && auth::needs_polling(observed) {
+            return Some(POLL_INTERVAL);
+        }
         if !is_due {
             // Auth is off and `status.auth` is gone, so the next reconcile can take the credential from the members.
             return (is_current && observed.spec.auth.is_none()).then_some(Duration::ZERO);
