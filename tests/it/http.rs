@@ -109,7 +109,6 @@ const WITHOUT: &[&str] = &[
     "process_virtual_memory_max_bytes",
     "promhttp_",
     // bbolt commits and pages.
-    "etcd_disk_backend_commit_",
     "etcd_debugging_disk_backend_",
     "etcd_mvcc_db_open_read_transactions",
     "etcd_debugging_mvcc_db_compaction_",

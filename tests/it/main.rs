@@ -33,6 +33,7 @@ mod leases;
 mod life;
 mod local;
 mod membership;
+mod metrics;
 mod migration;
 mod operator;
 mod quota;

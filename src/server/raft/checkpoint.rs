@@ -66,8 +66,10 @@ impl Builder {
         let begun = Instant::now();
         let saved =
             self.shared.with_engine(move |engine| engine.save(position(&last), &meta, frozen)).await?;
-        self.shared.metrics.disk.checkpoint.observe(begun.elapsed());
-        self.writing.took(begun.elapsed());
+        let elapsed = begun.elapsed();
+        self.shared.metrics.disk.checkpoint.observe(elapsed);
+        self.shared.metrics.disk.backend_commit.observe(elapsed);
+        self.writing.took(elapsed);
         Ok(Some(saved))
     }
 }

@@ -256,6 +256,11 @@ impl<'a> Build<'a> {
                 "Time to write a snapshot.",
                 DISK,
             ),
+            backend_commit: self.seconds(
+                "etcd_disk_backend_commit_duration_seconds",
+                "Time to make the applied state durable in a checkpoint.",
+                DISK,
+            ),
             backend_snapshot: self.seconds(
                 "etcd_disk_backend_snapshot_duration_seconds",
                 "Time to stream a snapshot to a client.",

@@ -182,6 +182,8 @@ pub struct Tls {
 pub struct Disk {
     pub wal_fsync: Seconds,
     pub checkpoint: Seconds,
+    /// Time to make the applied state durable, which is the job of a checkpoint.
+    pub backend_commit: Seconds,
     /// Time to stream a snapshot to a client.
     pub backend_snapshot: Seconds,
     pub defragment: Seconds,

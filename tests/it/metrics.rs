@@ -1,0 +1,106 @@
+//! The metrics that etcd's standard dashboard and alerts read follow what the cluster does.
+
+use std::time::Duration;
+
+use kvorum::client::Client;
+use kvorum::proto::etcdserverpb as pb;
+use kvorum::types::LeaseId;
+
+use crate::common::bench::{Turn, our_story};
+use crate::common::call::answer;
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::load::{put, put_request, watch_request};
+use crate::common::member::PATIENCE;
+use crate::common::wait::{holds, until};
+
+const GROW_WITH_WRITES: &[&str] = &[
+    "etcd_disk_backend_commit_duration_seconds_sum",
+    "etcd_disk_wal_fsync_duration_seconds_sum",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_network_client_grpc_received_bytes_total",
+    "etcd_network_client_grpc_sent_bytes_total",
+    "etcd_network_peer_received_bytes_total From=",
+    "etcd_network_peer_round_trip_time_seconds_sum To=",
+    "etcd_network_peer_sent_bytes_total To=",
+    "etcd_server_proposals_applied_total",
+    "etcd_server_proposals_committed_total",
+    "grpc_server_handled_total unary Put OK",
+    "grpc_server_handling_seconds_sum unary Put",
+    "grpc_server_started_total unary Put",
+    "process_resident_memory_bytes",
+];
+
+/// Sums the series that match a pattern: a metric name, followed by words that the labels must contain.
+async fn sum(client: &Client, pattern: &str) -> f64 {
+    let text = answer(async || client.http_get("/metrics").await).await.unwrap().text();
+    let series = text.lines().filter(|line| line.split(['{', ' ']).next() == pattern.split(' ').next());
+    let series = series.filter(|line| pattern.split(' ').all(|word| line.contains(word)));
+    series.map(|line| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap()).sum()
+}
+
+async fn wait_for(client: &Client, pattern: &str, check: impl Fn(f64) -> bool) {
+    until(pattern, PATIENCE, async || {
+        let value = sum(client, pattern).await;
+        holds(check(value), value)
+    })
+    .await;
+}
+
+async fn check_streams(client: &Client) {
+    let watch = client.watch(watch_request("key", 0)).await.unwrap();
+    wait_for(client, "grpc_server_started_total bidi_stream etcdserverpb.Watch", |n| n == 1.0).await;
+    let closed = "grpc_server_handled_total bidi_stream etcdserverpb.Watch";
+    assert_eq!(sum(client, closed).await, 0.0);
+    drop(watch);
+    wait_for(client, closed, |n| n == 1.0).await;
+
+    let lease = answer(async || client.call(&pb::LeaseGrantRequest { id: 0, ttl: 600 }).await).await.unwrap();
+    answer(async || client.keep_alive_once(LeaseId(lease.id)).await).await.unwrap();
+    wait_for(client, "grpc_server_started_total bidi_stream etcdserverpb.Lease", |n| n > 0.0).await;
+    wait_for(client, "grpc_server_handled_total bidi_stream etcdserverpb.Lease", |n| n > 0.0).await;
+}
+
+#[test]
+fn standard_metrics_follow_writes_streams_elections_and_quorum_loss() {
+    our_story(Turn::Shared, Duration::from_secs(180), async |bench| {
+        let flags = ["--metrics=extensive", "--snapshot-count=5", "--quota-backend-bytes=500000000"];
+        let plan = Plan { flags: flags.map(str::to_owned).into(), ..Plan::default() };
+        let mut cluster = Cluster::form(bench, plan).await;
+        let client = &cluster.members[0].client().clone();
+        assert_eq!(sum(client, "etcd_server_quota_backend_bytes").await, 5e8);
+        for pattern in GROW_WITH_WRITES {
+            let before = sum(client, pattern).await;
+            until(pattern, PATIENCE, async || {
+                put(client, "key", &"x".repeat(20_000)).await;
+                holds(sum(client, pattern).await > before, before)
+            })
+            .await;
+        }
+        check_streams(client).await;
+
+        cluster.hand_over_to(1).await;
+        let changes = sum(client, "etcd_server_leader_changes_seen_total").await;
+        cluster.hand_over_to(0).await;
+        wait_for(client, "etcd_server_leader_changes_seen_total", |n| n > changes).await;
+        wait_for(client, "etcd_server_has_leader", |n| n == 1.0).await;
+
+        let mut failures = Vec::new();
+        for pattern in [
+            "etcd_network_peer_sent_failures_total To=",
+            "etcd_server_proposals_failed_total",
+            "grpc_server_handled_total Put Unavailable",
+        ] {
+            failures.push((pattern, sum(client, pattern).await));
+        }
+        cluster.members[1].kill();
+        cluster.members[2].kill();
+        let request = put_request("key", "lost");
+        let pending = wait_for(client, "etcd_server_proposals_pending", |n| n > 0.0);
+        tokio::join!(client.put(&request), pending).0.unwrap_err();
+        for (pattern, before) in failures {
+            wait_for(client, pattern, |n| n > before).await;
+        }
+        wait_for(client, "etcd_server_has_leader", |n| n == 0.0).await;
+    });
+}
