@@ -107,3 +107,21 @@ fn quoted_source_paths_exist() {
     }
     assert!(missing.is_empty(), "missing source paths: {missing:#?}");
 }
+
+#[test]
+fn each_alert_has_a_runbook_and_a_promtool_test() {
+    let rules = read(&root().join("charts/kvorum-operator/files/alerts.yaml"));
+    let rules: serde_yaml::Value = serde_yaml::from_str(&rules).expect("the rules are YAML");
+    let tests = read(&root().join("tests/monitoring/alerts.test.yaml"));
+    let page = root().join("docs/monitoring.md");
+    let groups = rules["groups"].as_sequence().expect("the file has groups");
+    let mut names = Vec::new();
+    for rule in groups.iter().flat_map(|group| group["rules"].as_sequence().expect("a group has rules")) {
+        let name = rule["alert"].as_str().expect("each rule is an alert");
+        assert!(tests.contains(&format!("'{{alertname=\"{name}\"")), "no test expects {name} to fire");
+        names.push(name);
+    }
+    // The chart links each alert to the heading with its name.
+    let text = read(&page);
+    assert_eq!(names, text.lines().filter_map(|line| line.strip_prefix("### ")).collect::<Vec<_>>());
+}
