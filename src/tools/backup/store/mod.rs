@@ -118,5 +118,22 @@ fn describe(error: &(dyn std::error::Error + 'static), secrets: &[String]) -> St
     if !text.contains(&root) {
         text = format!("{text}: {root}");
     }
+    // The rest of an XML error may echo the signed request, with a session token that is not in `secrets`.
+    if let Some((head, body)) = text.split_once("<?xml").or_else(|| text.split_once("<Error")) {
+        let element = |tag: &str| body.split_once(tag)?.1.split('<').next();
+        let parts: Vec<&str> = ["<Code>", "<Message>"].into_iter().filter_map(element).collect();
+        text = format!("{head}{}", parts.join(": "));
+    }
     secrets.iter().fold(text, |text, secret| text.replace(secret, "<redacted>"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_error_keeps_only_the_code_and_message_of_the_response() {
+        let error = std::io::Error::other(
+            "403: <Error><Code>ExpiredToken</Code><Message>Bad key1</Message><Token-0>abc</Token-0></Error>",
+        );
+        assert_eq!(super::describe(&error, &["key1".into()]), "403: ExpiredToken: Bad <redacted>");
+    }
 }
