@@ -11,7 +11,8 @@ use tokio::task::block_in_place;
 use crate::bench::{Bench, NAMESPACE, OF_OPERATOR};
 use crate::cluster::Cluster;
 use crate::object_store::ObjectStore;
-use crate::scenes::{STEP, condition, text};
+use crate::plugin::Plugin;
+use crate::scenes::{STEP, condition};
 
 /// The host's address on the test network.
 const HOST: &str = "198.18.0.1";
@@ -176,12 +177,13 @@ pub(crate) fn migration(bench: &'static Bench) -> Result<()> {
     ensure!(cluster.etcdctl(&["put", "key", "early"]).is_err(), "a follower accepts writes");
 
     let status = || anyhow::Ok(cluster.get()?["status"]["migration"].take());
-    let promote = || {
-        let token = text(&status()?["promotionToken"]);
-        cluster.patch(&format!("{{bootstrap: {{migrate: {{promotionToken: {token}}}}}}}"))
-    };
+    let plugin = Plugin::install(bench)?;
+    plugin.fails("promote moved", "confirm with --yes")?;
+    let promote = "promote moved --yes --timeout=2m";
     std::thread::scope(|scope| {
-        let refused = scope.spawn(|| promote().and_then(|()| cluster.wait_warning("PromotionRefused")));
+        let refused = scope.spawn(|| {
+            plugin.fails(promote, "was not promoted").and_then(|()| cluster.wait_warning("PromotionRefused"))
+        });
         while !refused.is_finished() {
             write()?;
         }
@@ -197,7 +199,7 @@ pub(crate) fn migration(bench: &'static Bench) -> Result<()> {
             .map(|status| status["revision"] == source["header"]["revision"] && status["lagRevisions"] == 0)
     })?;
     cluster.wait_status(&["PromotionRefused"])?;
-    promote()?;
+    plugin.prints(promote, "Promoted moved")?;
     cluster.wait_ready(3)?;
     let copy: Value = serde_json::from_str(&cluster.etcdctl(&get)?)?;
     ensure!(copy["kvs"] == source["kvs"], "{copy} differs from {source}");

@@ -26,7 +26,7 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
     let mut rows = vec![
         ["MEMBER", "ROLE", "STATE", "LAG", "SIZE", "ZONE", "NODE"].map(|name| style(name).dim().to_string()),
     ];
-    rows.extend(summary.members.iter().map(|member| row(member, now)));
+    rows.extend(summary.members.iter().map(|member| row(member, summary.leader.is_some(), now)));
     let mut notes =
         Vec::from_iter(summary.operation.iter().map(|text| field("Operation", Style::new().cyan(), text)));
     notes.extend(summary.warnings.iter().map(|text| field("Warning", Style::new().yellow(), text)));
@@ -91,10 +91,10 @@ fn backups(backups: &Backups, now: Timestamp) -> String {
     }
 }
 
-fn row(Member { status, zone, lag, size_bytes }: &Member, now: Timestamp) -> [String; 7] {
+fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now: Timestamp) -> [String; 7] {
     let role = match status.role {
         _ if status.leader => style("leader").bold(),
-        MemberRole::Voter => style("follower"),
+        MemberRole::Voter => style(if has_leader { "follower" } else { "voter" }),
         MemberRole::Learner => style("learner"),
         MemberRole::Unlisted => style("-"),
     };

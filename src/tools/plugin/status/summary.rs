@@ -179,8 +179,9 @@ impl Summary {
 fn is_problem(condition: &Condition) -> bool {
     use ConditionType as Type;
     match condition.kind {
-        _ if matches!(condition.reason, ConditionReason::AuthWithoutTLS | ConditionReason::StaleView) => true,
-        Type::Ready | Type::Available | Type::Progressing | Type::Recovery => false,
+        _ if condition.reason == ConditionReason::AuthWithoutTLS => true,
+        Type::Ready => condition.reason == ConditionReason::StaleView,
+        Type::Available | Type::Progressing | Type::Recovery => false,
         Type::FeatureLevelReady | Type::AuthReady | Type::TLSReady | Type::DataImported => {
             condition.status == ConditionStatus::False
         }
