@@ -62,6 +62,154 @@ spec:
           spec:
             description: Desired state of the cluster. A rolling update restarts members one at a time, the leader last.
             properties:
+              auth:
+                description: 'Authentication, users and roles. `auth: {}` enables it with a generated root password in the Secret `NAME-root`. Disabled by default. Adding or removing it triggers a rolling update, unless the cluster has `tls` or was restored or migrated. Removing it deletes the users and roles that it declared.'
+                nullable: true
+                properties:
+                  roles:
+                    description: Roles that the operator manages. Removing an entry deletes the role. Roles that were never listed are left alone. Changing it does not restart Pods.
+                    items:
+                      description: A named set of permissions.
+                      properties:
+                        name:
+                          description: Name of the role.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        permissions:
+                          description: All permissions of the role.
+                          items:
+                            description: Access to a prefix, a key or a key range.
+                            properties:
+                              access:
+                                description: '`Read`, `Write` or `ReadWrite`.'
+                                enum:
+                                - Read
+                                - Write
+                                - ReadWrite
+                                type: string
+                              key:
+                                description: Covers this key, or starts a range if `rangeEnd` is set.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              prefix:
+                                description: Covers all keys with this prefix. The empty string covers every key.
+                                maxLength: 512
+                                nullable: true
+                                type: string
+                              rangeEnd:
+                                description: Exclusive end of the range that starts at `key`.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - access
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'spec.auth.roles has a permission with both key and prefix, or neither: set exactly one'
+                              rule: has(self.key) != has(self.prefix)
+                            - messageExpression: '''spec.auth.roles has a permission with rangeEnd %s: set a key that sorts before it''.format([self.rangeEnd])'
+                              rule: '!has(self.rangeEnd) || has(self.key) && self.key < self.rangeEnd'
+                          maxItems: 64
+                          type: array
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'spec.auth.roles lists root, which is built in and has full access: remove it or use another name'
+                        rule: self.name != 'root'
+                    maxItems: 64
+                    type: array
+                  rootPasswordSecretRef:
+                    description: Secret with the password of the `root` user. Defaults to a generated password in the Secret `NAME-root`. Changing it does not restart Pods.
+                    nullable: true
+                    properties:
+                      key:
+                        default: password
+                        description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.auth refers to the Secret %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                      rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                  users:
+                    description: Users that the operator manages. Removing an entry deletes the user. Users that were never listed are left alone. Changing it does not restart Pods.
+                    items:
+                      description: A user.
+                      properties:
+                        authentication:
+                          default: Password
+                          description: '`Password` (default), or `Certificate` for a user without a password, who is identified by the common name of a client certificate. The certificate is issued into the Secret `NAME-user-USER-tls`, unless `spec.tls.secrets` is set.'
+                          enum:
+                          - Password
+                          - Certificate
+                          type: string
+                        name:
+                          description: Name of the user. Unless `passwordSecretRef` is set, it may contain only lowercase letters, digits, dashes and dots, and must not end in `-tls`.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        passwordSecretRef:
+                          description: Secret with the password. Defaults to a generated password in the Secret `NAME-user-USER`.
+                          nullable: true
+                          properties:
+                            key:
+                              default: password
+                              description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-validations:
+                          - messageExpression: '''spec.auth refers to the Secret %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                            rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                        roles:
+                          description: 'All roles of the user: names from `spec.auth.roles`, or `root` for full access.'
+                          items:
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                          maxItems: 16
+                          type: array
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'spec.auth.users lists root, which always exists: remove it, and use spec.auth.rootPasswordSecretRef to set its password'
+                        rule: self.name != 'root'
+                      - messageExpression: '''spec.auth.users lists %s, which becomes part of a Secret name: use lowercase letters, digits, dashes and dots without the suffix -tls, or set passwordSecretRef''.format([self.name])'
+                        rule: has(self.passwordSecretRef) || self.name.matches('^[a-z0-9]+((-+|[.])[a-z0-9]+)*$') && !self.name.endsWith('-tls')
+                      - messageExpression: '''spec.auth.users gives the Certificate user %s a passwordSecretRef: remove it, or set authentication to Password''.format([self.name])'
+                        rule: self.authentication == 'Password' || !has(self.passwordSecretRef)
+                    maxItems: 64
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - messageExpression: '''spec.auth.users lists %s more than once: merge the entries''.format([self.users.filter(user, !self.users.exists_one(other, other.name == user.name))[0].name])'
+                  rule: '!has(self.users) || self.users.all(user, self.users.exists_one(other, other.name == user.name))'
+                - messageExpression: '''spec.auth.roles lists %s more than once: merge the entries''.format([self.roles.filter(role, !self.roles.exists_one(other, other.name == role.name))[0].name])'
+                  rule: '!has(self.roles) || self.roles.all(role, self.roles.exists_one(other, other.name == role.name))'
+                - messageExpression: '''spec.auth.users refers to the unknown role %s: add it to spec.auth.roles''.format([self.users.map(user, has(user.roles), user.roles.filter(name, name != ''root'' && !(has(self.roles) && self.roles.exists(role, role.name == name)))).filter(names, names.size() > 0)[0][0]])'
+                  rule: '!has(self.users) || self.users.all(user, !has(user.roles) || user.roles.all(name, name == ''root'' || has(self.roles) && self.roles.exists(role, role.name == name)))'
               autoCompaction:
                 default:
                   mode: Periodic
@@ -91,7 +239,7 @@ spec:
               bootstrap:
                 default:
                   static: {}
-                description: How the initial members discover each other. Set exactly one method; defaults to `static`. Not used once `status.clusterId` is set. Immutable.
+                description: How the initial members discover each other, and where the initial data comes from. Set one discovery method; defaults to `static`. The method is immutable, and not used once `status.clusterId` is set.
                 properties:
                   discovery:
                     description: Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and `service`. Immutable.
@@ -149,6 +297,256 @@ spec:
                     - messageExpression: '''spec.bootstrap.discovery sets'' + (has(self.url) ? '' url'' : '''') + (has(self.etcd) ? '' etcd'' : '''') + (has(self.service) ? '' service'' : '''') + '': set exactly one of url, etcd and service'''
                       reason: FieldValueInvalid
                       rule: '[has(self.url), has(self.etcd), has(self.service)].filter(held, held).size() <= 1'
+                  migrate:
+                    description: Makes the new cluster a read-only follower of a running etcd, until you promote it. Cannot be added to or removed from an existing cluster.
+                    nullable: true
+                    properties:
+                      credentialsSecret:
+                        description: Secret with the `username` and `password` of a source user that has the `root` role.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      endpoints:
+                        description: Client URLs of the source, such as `https://etcd-0.etcd:2379`.
+                        items:
+                          maxLength: 300
+                          minLength: 1
+                          type: string
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                        x-kubernetes-validations:
+                        - message: 'spec.bootstrap.migrate.endpoints: each must be http[s]://HOST:PORT, without credentials or a path'
+                          rule: self.all(endpoint, endpoint.matches('^https?://[^/?#@, ]+:[0-9]+$'))
+                      promotionToken:
+                        description: Requests the promotion. Stop the source's writers, then copy `status.migration.promotionToken` here. A token allows one attempt, so a refused promotion never succeeds later.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      tls:
+                        description: Certificates for `https` endpoints.
+                        nullable: true
+                        properties:
+                          caSecret:
+                            description: Secret whose `ca.crt` verifies the source. Defaults to the public root certificates.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          certSecret:
+                            description: Secret with a client certificate in `tls.crt` and `tls.key`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          serverName:
+                            description: Name to verify in the source's certificate. Defaults to the endpoint's host.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        type: object
+                    required:
+                    - endpoints
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.bootstrap.migrate.tls is set, but an endpoint uses http; use https or remove tls
+                      rule: '!has(self.tls) || self.endpoints.all(endpoint, endpoint.startsWith(''https:''))'
+                  restore:
+                    description: Restores a backup into the new cluster, which refuses clients until then. You can correct the source until the restore has succeeded. Cannot be added to or removed from an existing cluster.
+                    nullable: true
+                    properties:
+                      backup:
+                        description: KvorumBackup to restore. The restore waits until it has succeeded.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the resource.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      backupId:
+                        description: ID of the full backup to restore, as `kvorumctl backup list` shows it.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      bumpRevision:
+                        default: 1000000000
+                        description: Number of revisions to skip beyond the highest one in the store. History is then compacted, so that watchers list again. 0 keeps the revision and the history. Defaults to 1000000000.
+                        format: int64
+                        maximum: 1000000000000.0
+                        minimum: 0.0
+                        type: integer
+                      directory:
+                        description: Absolute path of a backup store on this machine. Only for `kvorum-operator local`.
+                        maxLength: 1024
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''spec.bootstrap.restore.directory is '' + self + '': must be an absolute path'''
+                          rule: self.startsWith('/')
+                      schedule:
+                        description: KvorumBackupSchedule whose store to restore from. Restores the latest recoverable state by default.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the resource.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      skipHashCheck:
+                        description: Accepts a `snapshot` without a checksum, such as a copy of etcd's `member/snap/db`. Defaults to false.
+                        type: boolean
+                      snapshot:
+                        description: Path of an etcd snapshot relative to the store, such as `etcd/snapshot.db`. Use it for files that `etcdctl snapshot save` or another tool wrote.
+                        maxLength: 1024
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''spec.bootstrap.restore.snapshot is '' + self + '': must be a path inside the store, such as etcd/snapshot.db'''
+                          rule: '!self.matches(''(^|/)[.]{0,2}(/|$)'')'
+                      store:
+                        description: Bucket or PVC to restore from. It needs no backup resource, and is only read. Restores the latest recoverable state by default.
+                        nullable: true
+                        properties:
+                          caSecret:
+                            description: Secret whose `ca.crt` verifies the endpoint. Defaults to the public root certificates.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          credentialsSecret:
+                            description: 'Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          encryption:
+                            description: S3 server-side encryption of new objects. Defaults to the bucket's setting.
+                            nullable: true
+                            properties:
+                              kmsKeyId:
+                                description: ID or ARN of the KMS key. Defaults to the account's key for S3.
+                                maxLength: 2048
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              type:
+                                description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                                enum:
+                                - AES256
+                                - KMS
+                                type: string
+                            required:
+                            - type
+                            type: object
+                            x-kubernetes-validations:
+                            - message: store.encryption.kmsKeyId requires type KMS; change the type or remove the key
+                              rule: '!has(self.kmsKeyId) || self.type == ''KMS'''
+                          endpoint:
+                            description: URL of a compatible or private service, such as `https://s3.example.com:9000`. Defaults to the cloud provider's endpoint.
+                            maxLength: 1024
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: store.endpoint must be http[s]://HOST[:PORT][/PATH], without credentials or a query
+                              rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
+                          persistentVolumeClaim:
+                            description: Existing PVC in the same namespace to use instead of an object store.
+                            nullable: true
+                            properties:
+                              claimName:
+                                description: Name of the PVC. The operator never creates or deletes it.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              path:
+                                description: Relative path in the volume, such as `prod/db`. Defaults to the volume's root.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - messageExpression: '''store.persistentVolumeClaim.path is '' + self + '': must be a relative path such as prod/db, with no part that starts with a dot'''
+                                  rule: self.matches('^[-A-Za-z0-9_][-A-Za-z0-9_.]*(/[-A-Za-z0-9_][-A-Za-z0-9_.]*)*$')
+                            required:
+                            - claimName
+                            type: object
+                          region:
+                            description: Region of the S3 bucket. Defaults to the variable `AWS_REGION`, or else `us-east-1`.
+                            maxLength: 64
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[-A-Za-z0-9_]+$
+                            type: string
+                          url:
+                            description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
+                            maxLength: 1024
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, without credentials or a query
+                              rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
+                          virtualHostedStyle:
+                            default: false
+                            description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                            type: boolean
+                          workloadIdentity:
+                            default: false
+                            description: Gets credentials from the cloud identity of `pod.serviceAccountName` or of the node. Defaults to false.
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of store.url and store.persistentVolumeClaim
+                          rule: has(self.url) != has(self.persistentVolumeClaim)
+                        - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity require store.url; remove them
+                          rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret) || has(self.caSecret) || self.workloadIdentity)
+                        - message: 'store.url needs credentials: set store.credentialsSecret or store.workloadIdentity'
+                          rule: '!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity'
+                        - message: store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead
+                          rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith(''s3://''))'
+                      toRevision:
+                        description: Last revision to restore. It must be inside the store's recoverable window.
+                        format: int64
+                        maximum: 9007199254740991.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      toTime:
+                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window.
+                        format: date-time
+                        maxLength: 64
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.bootstrap.restore must set exactly one of backup, schedule, store and directory
+                      rule: '[has(self.backup), has(self.schedule), has(self.store), has(self.directory)].filter(set, set).size() == 1'
+                    - messageExpression: '''spec.bootstrap.restore sets'' + (has(self.backup) ? '' backup'' : '''') + (has(self.backupId) ? '' backupId'' : '''') + (has(self.snapshot) ? '' snapshot'' : '''') + (has(self.toRevision) ? '' toRevision'' : '''') + (has(self.toTime) ? '' toTime'' : '''') + '': each selects the state to restore; keep one'''
+                      rule: '[has(self.backup), has(self.backupId), has(self.snapshot), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1'
+                    - message: 'spec.bootstrap.restore.skipHashCheck is true: it applies only to a snapshot; remove it'
+                      rule: has(self.snapshot) || !has(self.skipHashCheck) || !self.skipHashCheck
                   srv:
                     description: Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly `replicas` members. Set exactly one of `domain` and `own`. Immutable.
                     nullable: true
@@ -179,17 +577,581 @@ spec:
                     description: Starts each initial member with the full member list. Set it to `{}`. Immutable.
                     nullable: true
                     type: object
+                  transferPod:
+                    description: Settings for the Pods that run `restore` or `migrate`. Defaults to the `pod` of the referenced backup or schedule. Changing it restarts the transfer, but no member.
+                    nullable: true
+                    properties:
+                      affinity:
+                        description: Scheduling affinity of the Pod.
+                        nullable: true
+                        properties:
+                          nodeAffinity:
+                            properties:
+                              preferredDuringSchedulingIgnoredDuringExecution:
+                                items:
+                                  properties:
+                                    preference:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchFields:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                      type: object
+                                    weight:
+                                      format: int32
+                                      maximum: 2147483647.0
+                                      minimum: -2147483648.0
+                                      type: integer
+                                  required:
+                                  - preference
+                                  - weight
+                                  type: object
+                                type: array
+                              requiredDuringSchedulingIgnoredDuringExecution:
+                                properties:
+                                  nodeSelectorTerms:
+                                    items:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchFields:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                      type: object
+                                    type: array
+                                required:
+                                - nodeSelectorTerms
+                                type: object
+                            type: object
+                          podAffinity:
+                            properties:
+                              preferredDuringSchedulingIgnoredDuringExecution:
+                                items:
+                                  properties:
+                                    podAffinityTerm:
+                                      properties:
+                                        labelSelector:
+                                          properties:
+                                            matchExpressions:
+                                              items:
+                                                properties:
+                                                  key:
+                                                    type: string
+                                                  operator:
+                                                    type: string
+                                                  values:
+                                                    items:
+                                                      type: string
+                                                    type: array
+                                                required:
+                                                - key
+                                                - operator
+                                                type: object
+                                              type: array
+                                            matchLabels:
+                                              additionalProperties:
+                                                type: string
+                                              type: object
+                                          type: object
+                                        matchLabelKeys:
+                                          items:
+                                            type: string
+                                          type: array
+                                        mismatchLabelKeys:
+                                          items:
+                                            type: string
+                                          type: array
+                                        namespaceSelector:
+                                          properties:
+                                            matchExpressions:
+                                              items:
+                                                properties:
+                                                  key:
+                                                    type: string
+                                                  operator:
+                                                    type: string
+                                                  values:
+                                                    items:
+                                                      type: string
+                                                    type: array
+                                                required:
+                                                - key
+                                                - operator
+                                                type: object
+                                              type: array
+                                            matchLabels:
+                                              additionalProperties:
+                                                type: string
+                                              type: object
+                                          type: object
+                                        namespaces:
+                                          items:
+                                            type: string
+                                          type: array
+                                        topologyKey:
+                                          type: string
+                                      required:
+                                      - topologyKey
+                                      type: object
+                                    weight:
+                                      format: int32
+                                      maximum: 2147483647.0
+                                      minimum: -2147483648.0
+                                      type: integer
+                                  required:
+                                  - podAffinityTerm
+                                  - weight
+                                  type: object
+                                type: array
+                              requiredDuringSchedulingIgnoredDuringExecution:
+                                items:
+                                  properties:
+                                    labelSelector:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          type: object
+                                      type: object
+                                    matchLabelKeys:
+                                      items:
+                                        type: string
+                                      type: array
+                                    mismatchLabelKeys:
+                                      items:
+                                        type: string
+                                      type: array
+                                    namespaceSelector:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          type: object
+                                      type: object
+                                    namespaces:
+                                      items:
+                                        type: string
+                                      type: array
+                                    topologyKey:
+                                      type: string
+                                  required:
+                                  - topologyKey
+                                  type: object
+                                type: array
+                            type: object
+                          podAntiAffinity:
+                            properties:
+                              preferredDuringSchedulingIgnoredDuringExecution:
+                                items:
+                                  properties:
+                                    podAffinityTerm:
+                                      properties:
+                                        labelSelector:
+                                          properties:
+                                            matchExpressions:
+                                              items:
+                                                properties:
+                                                  key:
+                                                    type: string
+                                                  operator:
+                                                    type: string
+                                                  values:
+                                                    items:
+                                                      type: string
+                                                    type: array
+                                                required:
+                                                - key
+                                                - operator
+                                                type: object
+                                              type: array
+                                            matchLabels:
+                                              additionalProperties:
+                                                type: string
+                                              type: object
+                                          type: object
+                                        matchLabelKeys:
+                                          items:
+                                            type: string
+                                          type: array
+                                        mismatchLabelKeys:
+                                          items:
+                                            type: string
+                                          type: array
+                                        namespaceSelector:
+                                          properties:
+                                            matchExpressions:
+                                              items:
+                                                properties:
+                                                  key:
+                                                    type: string
+                                                  operator:
+                                                    type: string
+                                                  values:
+                                                    items:
+                                                      type: string
+                                                    type: array
+                                                required:
+                                                - key
+                                                - operator
+                                                type: object
+                                              type: array
+                                            matchLabels:
+                                              additionalProperties:
+                                                type: string
+                                              type: object
+                                          type: object
+                                        namespaces:
+                                          items:
+                                            type: string
+                                          type: array
+                                        topologyKey:
+                                          type: string
+                                      required:
+                                      - topologyKey
+                                      type: object
+                                    weight:
+                                      format: int32
+                                      maximum: 2147483647.0
+                                      minimum: -2147483648.0
+                                      type: integer
+                                  required:
+                                  - podAffinityTerm
+                                  - weight
+                                  type: object
+                                type: array
+                              requiredDuringSchedulingIgnoredDuringExecution:
+                                items:
+                                  properties:
+                                    labelSelector:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          type: object
+                                      type: object
+                                    matchLabelKeys:
+                                      items:
+                                        type: string
+                                      type: array
+                                    mismatchLabelKeys:
+                                      items:
+                                        type: string
+                                      type: array
+                                    namespaceSelector:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          type: object
+                                      type: object
+                                    namespaces:
+                                      items:
+                                        type: string
+                                      type: array
+                                    topologyKey:
+                                      type: string
+                                  required:
+                                  - topologyKey
+                                  type: object
+                                type: array
+                            type: object
+                        type: object
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Extra Pod annotations.
+                        maxProperties: 32
+                        type: object
+                      env:
+                        description: Extra environment variables, such as `HTTPS_PROXY`.
+                        items:
+                          properties:
+                            name:
+                              type: string
+                            value:
+                              type: string
+                            valueFrom:
+                              properties:
+                                configMapKeyRef:
+                                  properties:
+                                    key:
+                                      type: string
+                                    name:
+                                      type: string
+                                    optional:
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                                fieldRef:
+                                  properties:
+                                    apiVersion:
+                                      type: string
+                                    fieldPath:
+                                      type: string
+                                  required:
+                                  - fieldPath
+                                  type: object
+                                fileKeyRef:
+                                  properties:
+                                    key:
+                                      type: string
+                                    optional:
+                                      type: boolean
+                                    path:
+                                      type: string
+                                    volumeName:
+                                      type: string
+                                  required:
+                                  - key
+                                  - path
+                                  - volumeName
+                                  type: object
+                                resourceFieldRef:
+                                  properties:
+                                    containerName:
+                                      type: string
+                                    divisor:
+                                      nullable: true
+                                      x-kubernetes-int-or-string: true
+                                    resource:
+                                      type: string
+                                  required:
+                                  - resource
+                                  type: object
+                                secretKeyRef:
+                                  properties:
+                                    key:
+                                      type: string
+                                    name:
+                                      type: string
+                                    optional:
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                              type: object
+                          required:
+                          - name
+                          type: object
+                        maxItems: 32
+                        type: array
+                      image:
+                        description: Container image with `kvorumctl`. Defaults to the image of the cluster's members.
+                        maxLength: 512
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Extra Pod labels. The operator's labels take precedence, and labels under `kvorum.dev/` are ignored.
+                        maxProperties: 32
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a node must have to run the Pod. Defaults to the cluster's node selector.
+                        maxProperties: 32
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the Pod.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      resources:
+                        description: CPU and memory requests and limits. Defaults to requests of `50m` and `128Mi`, without limits.
+                        nullable: true
+                        properties:
+                          claims:
+                            items:
+                              properties:
+                                name:
+                                  type: string
+                                request:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          limits:
+                            additionalProperties:
+                              description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                              x-kubernetes-int-or-string: true
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                              x-kubernetes-int-or-string: true
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: ServiceAccount of the Pod, for workload identity. Defaults to that of the cluster's members. Its Kubernetes API token is never mounted.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Node taints that the Pod tolerates. Defaults to the cluster's tolerations.
+                        items:
+                          properties:
+                            effect:
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 32
+                        type: array
+                    type: object
                 type: object
                 x-kubernetes-validations:
+                - message: 'spec.bootstrap sets restore and migrate: keep one'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.restore) || !has(self.migrate)'
                 - message: 'spec.bootstrap is empty: set exactly one of static, discovery and srv, such as static: {}'
                   reason: FieldValueInvalid
-                  rule: has(self.static) || has(self.discovery) || has(self.srv)
+                  rule: has(self.static) || has(self.discovery) || has(self.srv) || has(self.restore) || has(self.migrate)
                 - messageExpression: '''spec.bootstrap sets'' + (has(self.static) ? '' static'' : '''') + (has(self.discovery) ? '' discovery'' : '''') + (has(self.srv) ? '' srv'' : '''') + '': set exactly one of static, discovery and srv'''
                   reason: FieldValueInvalid
                   rule: '[has(self.static), has(self.discovery), has(self.srv)].filter(held, held).size() <= 1'
+                - messageExpression: '''spec.bootstrap.'' + (has(self.restore) && !has(oldSelf.restore) ? ''restore'' : ''migrate'') + '' cannot be added to an existing cluster; create a new cluster with it'''
+                  reason: FieldValueForbidden
+                  rule: (has(oldSelf.restore) || !has(self.restore)) && (has(oldSelf.migrate) || !has(self.migrate))
+                - messageExpression: '''spec.bootstrap.'' + (has(oldSelf.restore) ? ''restore'' : ''migrate'') + '' cannot be removed; keep it, because its source is not read once the data is imported'''
+                  reason: FieldValueForbidden
+                  rule: (has(self.restore) || !has(oldSelf.restore)) && (has(self.migrate) || !has(oldSelf.migrate))
                 - messageExpression: '''spec.bootstrap is %s: the field is immutable; revert it to %s''.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? ''srv.domain '' + way.srv.domain : ''srv.own'') : has(way.discovery) ? (has(way.discovery.url) ? ''discovery.url '' + way.discovery.url : has(way.discovery.etcd) ? ''discovery.etcd '' + way.discovery.etcd.token + '' at '' + way.discovery.etcd.endpoints.join('','') : ''discovery.service'') : ''static''))'
                   reason: FieldValueForbidden
-                  rule: self == oldSelf
+                  rule: has(self.discovery) == has(oldSelf.discovery) && has(self.srv) == has(oldSelf.srv) && (!has(self.discovery) || self.discovery == oldSelf.discovery) && (!has(self.srv) || self.srv == oldSelf.srv)
               corruptionCheck:
                 default:
                   intervalSeconds: 14400
@@ -214,6 +1176,34 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              headlessService:
+                description: Settings for the headless Service, `NAME-members`, which gives each member its DNS name.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Extra annotations of the Service. Changing it does not restart Pods.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.headlessService.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''spec.headlessService.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                      rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                  labels:
+                    additionalProperties:
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
+                      type: string
+                    description: Extra labels of the Service. The operator's labels take precedence. Changing it does not restart Pods.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.headlessService.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''spec.headlessService.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                      rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                type: object
               hibernate:
                 default: false
                 description: Stops all members, the leader last, and keeps their PVCs. Set it back to false to start them again. Defaults to false. This is a full shutdown, not a rolling update.
@@ -231,41 +1221,177 @@ spec:
                 - Managed
                 - Open
                 type: string
+              networkPolicy:
+                description: Creates a NetworkPolicy that admits only members to the peer port. The other ports also admit the operator, its backup and restore Pods, and the listed sources. Disabled by default.
+                nullable: true
+                properties:
+                  clients:
+                    description: Sources that may use the client port and the metrics port. Defaults to none. Changing it does not restart Pods.
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              maxLength: 64
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''each entry of spec.networkPolicy.clients needs either selectors (podSelector, namespaceSelector) or an ipBlock'''
+                      rule: self.all(item, has(item.ipBlock) != (has(item.podSelector) || has(item.namespaceSelector)))
+                    - messageExpression: '''spec.networkPolicy.clients has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))[0].ipBlock.cidr])'
+                      rule: '!self.exists(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))'
+                  metrics:
+                    description: Sources that may use only the metrics port, such as Prometheus. Defaults to none. Changing it does not restart Pods.
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              maxLength: 64
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''each entry of spec.networkPolicy.metrics needs either selectors (podSelector, namespaceSelector) or an ipBlock'''
+                      rule: self.all(item, has(item.ipBlock) != (has(item.podSelector) || has(item.namespaceSelector)))
+                    - messageExpression: '''spec.networkPolicy.metrics has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))[0].ipBlock.cidr])'
+                      rule: '!self.exists(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))'
+                type: object
               paused:
                 default: false
                 description: Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               pod:
-                description: Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing it triggers a rolling update.
+                description: Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing anything but labels and annotations triggers a rolling update.
                 properties:
                   affinity:
                     description: Scheduling affinity of the Pods. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       nodeAffinity:
-                        description: Describes node affinity scheduling rules for the pod.
                         properties:
                           preferredDuringSchedulingIgnoredDuringExecution:
-                            description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node matches the corresponding matchExpressions; the node(s) with the highest sum are the most preferred.
                             items:
-                              description: An empty preferred scheduling term matches all objects with implicit weight 0 (i.e. it's a no-op). A null preferred scheduling term matches no objects (i.e. is also a no-op).
                               properties:
                                 preference:
-                                  description: A node selector term, associated with the corresponding weight.
                                   properties:
                                     matchExpressions:
-                                      description: A list of node selector requirements by node's labels.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -275,18 +1401,13 @@ spec:
                                         type: object
                                       type: array
                                     matchFields:
-                                      description: A list of node selector requirements by node's fields.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -297,7 +1418,6 @@ spec:
                                       type: array
                                   type: object
                                 weight:
-                                  description: Weight associated with matching the corresponding nodeSelectorTerm, in the range 1-100.
                                   format: int32
                                   maximum: 2147483647.0
                                   minimum: -2147483648.0
@@ -308,26 +1428,18 @@ spec:
                               type: object
                             type: array
                           requiredDuringSchedulingIgnoredDuringExecution:
-                            description: If the affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to an update), the system may or may not try to eventually evict the pod from its node.
                             properties:
                               nodeSelectorTerms:
-                                description: Required. A list of node selector terms. The terms are ORed.
                                 items:
-                                  description: A null or empty node selector term matches no objects. The requirements of them are ANDed. The TopologySelectorTerm type implements a subset of the NodeSelectorTerm.
                                   properties:
                                     matchExpressions:
-                                      description: A list of node selector requirements by node's labels.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -337,18 +1449,13 @@ spec:
                                         type: object
                                       type: array
                                     matchFields:
-                                      description: A list of node selector requirements by node's fields.
                                       items:
-                                        description: A node selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: The label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: Represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists, DoesNotExist. Gt, and Lt.
                                             type: string
                                           values:
-                                            description: An array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. If the operator is Gt or Lt, the values array must have a single element, which will be interpreted as an integer. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -364,32 +1471,22 @@ spec:
                             type: object
                         type: object
                       podAffinity:
-                        description: Describes pod affinity scheduling rules (e.g. co-locate this pod in the same node, zone, etc. as some other pod(s)).
                         properties:
                           preferredDuringSchedulingIgnoredDuringExecution:
-                            description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node has pods which matches the corresponding podAffinityTerm; the node(s) with the highest sum are the most preferred.
                             items:
-                              description: The weights of all of the matched WeightedPodAffinityTerm fields are added per-node to find the most preferred node(s)
                               properties:
                                 podAffinityTerm:
-                                  description: Required. A pod affinity term, associated with the corresponding weight.
                                   properties:
                                     labelSelector:
-                                      description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                                 items:
                                                   type: string
                                                 type: array
@@ -401,35 +1498,26 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                           type: object
                                       type: object
                                     matchLabelKeys:
-                                      description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
                                       items:
                                         type: string
                                       type: array
                                     mismatchLabelKeys:
-                                      description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
                                       items:
                                         type: string
                                       type: array
                                     namespaceSelector:
-                                      description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                                 items:
                                                   type: string
                                                 type: array
@@ -441,22 +1529,18 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
                                       items:
                                         type: string
                                       type: array
                                     topologyKey:
-                                      description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
                                       type: string
                                   required:
                                   - topologyKey
                                   type: object
                                 weight:
-                                  description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
                                   format: int32
                                   maximum: 2147483647.0
                                   minimum: -2147483648.0
@@ -467,26 +1551,18 @@ spec:
                               type: object
                             type: array
                           requiredDuringSchedulingIgnoredDuringExecution:
-                            description: If the affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to a pod label update), the system may or may not try to eventually evict the pod from its node. When there are multiple elements, the lists of nodes corresponding to each podAffinityTerm are intersected, i.e. all terms must be satisfied.
                             items:
-                              description: Defines a set of pods (namely those matching the labelSelector relative to the given namespace(s)) that this pod should be co-located (affinity) or not co-located (anti-affinity) with, where co-located is defined as running on a node whose value of the label with key <topologyKey> matches that of any node on which a pod of the set of pods is running
                               properties:
                                 labelSelector:
-                                  description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -498,35 +1574,26 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                       type: object
                                   type: object
                                 matchLabelKeys:
-                                  description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
                                   items:
                                     type: string
                                   type: array
                                 mismatchLabelKeys:
-                                  description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
                                   items:
                                     type: string
                                   type: array
                                 namespaceSelector:
-                                  description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -538,16 +1605,13 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
                                   items:
                                     type: string
                                   type: array
                                 topologyKey:
-                                  description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
                                   type: string
                               required:
                               - topologyKey
@@ -555,32 +1619,22 @@ spec:
                             type: array
                         type: object
                       podAntiAffinity:
-                        description: Describes pod anti-affinity scheduling rules (e.g. avoid putting this pod in the same node, zone, etc. as some other pod(s)).
                         properties:
                           preferredDuringSchedulingIgnoredDuringExecution:
-                            description: The scheduler will prefer to schedule pods to nodes that satisfy the anti-affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling anti-affinity expressions, etc.), compute a sum by iterating through the elements of this field and subtracting "weight" from the sum if the node has pods which matches the corresponding podAffinityTerm; the node(s) with the highest sum are the most preferred.
                             items:
-                              description: The weights of all of the matched WeightedPodAffinityTerm fields are added per-node to find the most preferred node(s)
                               properties:
                                 podAffinityTerm:
-                                  description: Required. A pod affinity term, associated with the corresponding weight.
                                   properties:
                                     labelSelector:
-                                      description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                                 items:
                                                   type: string
                                                 type: array
@@ -592,35 +1646,26 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                           type: object
                                       type: object
                                     matchLabelKeys:
-                                      description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
                                       items:
                                         type: string
                                       type: array
                                     mismatchLabelKeys:
-                                      description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
                                       items:
                                         type: string
                                       type: array
                                     namespaceSelector:
-                                      description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
                                       properties:
                                         matchExpressions:
-                                          description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                           items:
-                                            description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                             properties:
                                               key:
-                                                description: key is the label key that the selector applies to.
                                                 type: string
                                               operator:
-                                                description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                                 type: string
                                               values:
-                                                description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                                 items:
                                                   type: string
                                                 type: array
@@ -632,22 +1677,18 @@ spec:
                                         matchLabels:
                                           additionalProperties:
                                             type: string
-                                          description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
                                       items:
                                         type: string
                                       type: array
                                     topologyKey:
-                                      description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
                                       type: string
                                   required:
                                   - topologyKey
                                   type: object
                                 weight:
-                                  description: weight associated with matching the corresponding podAffinityTerm, in the range 1-100.
                                   format: int32
                                   maximum: 2147483647.0
                                   minimum: -2147483648.0
@@ -658,26 +1699,18 @@ spec:
                               type: object
                             type: array
                           requiredDuringSchedulingIgnoredDuringExecution:
-                            description: If the anti-affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the anti-affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to a pod label update), the system may or may not try to eventually evict the pod from its node. When there are multiple elements, the lists of nodes corresponding to each podAffinityTerm are intersected, i.e. all terms must be satisfied.
                             items:
-                              description: Defines a set of pods (namely those matching the labelSelector relative to the given namespace(s)) that this pod should be co-located (affinity) or not co-located (anti-affinity) with, where co-located is defined as running on a node whose value of the label with key <topologyKey> matches that of any node on which a pod of the set of pods is running
                               properties:
                                 labelSelector:
-                                  description: A label query over a set of resources, in this case pods. If it's null, this PodAffinityTerm matches with no Pods.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -689,35 +1722,26 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                       type: object
                                   type: object
                                 matchLabelKeys:
-                                  description: MatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key in (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both matchLabelKeys and labelSelector. Also, matchLabelKeys cannot be set when labelSelector isn't set.
                                   items:
                                     type: string
                                   type: array
                                 mismatchLabelKeys:
-                                  description: MismatchLabelKeys is a set of pod label keys to select which pods will be taken into consideration. The keys are used to lookup values from the incoming pod labels, those key-value labels are merged with `labelSelector` as `key notin (value)` to select the group of existing pods which pods will be taken into consideration for the incoming pod's pod (anti) affinity. Keys that don't exist in the incoming pod labels will be ignored. The default value is empty. The same key is forbidden to exist in both mismatchLabelKeys and labelSelector. Also, mismatchLabelKeys cannot be set when labelSelector isn't set.
                                   items:
                                     type: string
                                   type: array
                                 namespaceSelector:
-                                  description: A label query over the set of namespaces that the term applies to. The term is applied to the union of the namespaces selected by this field and the ones listed in the namespaces field. null selector and null or empty namespaces list means "this pod's namespace". An empty selector ({}) matches all namespaces.
                                   properties:
                                     matchExpressions:
-                                      description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                                       items:
-                                        description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                         properties:
                                           key:
-                                            description: key is the label key that the selector applies to.
                                             type: string
                                           operator:
-                                            description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                             type: string
                                           values:
-                                            description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                             items:
                                               type: string
                                             type: array
@@ -729,16 +1753,13 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: namespaces specifies a static list of namespace names that the term applies to. The term is applied to the union of the namespaces listed in this field and the ones selected by namespaceSelector. null or empty namespaces list and null namespaceSelector means "this pod's namespace".
                                   items:
                                     type: string
                                   type: array
                                 topologyKey:
-                                  description: This pod should be co-located (affinity) or not co-located (anti-affinity) with the pods matching the labelSelector in the specified namespaces, where co-located is defined as running on a node whose value of the label with key topologyKey matches that of any node on which any of the selected pods is running. Empty topologyKey is not allowed.
                                   type: string
                               required:
                               - topologyKey
@@ -749,68 +1770,124 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Extra Pod annotations. The operator's annotations take precedence. Changing it triggers a rolling update.
+                    description: Extra Pod annotations. The operator's annotations take precedence. Changing it does not restart Pods.
                     maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.pod.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                  containerSecurityContext:
+                    description: 'Security context of the containers that do not have their own. Omitted fields keep their defaults: no privilege escalation, no capabilities and a read-only root file system. Changing it triggers a rolling update.'
+                    nullable: true
+                    properties:
+                      allowPrivilegeEscalation:
+                        type: boolean
+                      appArmorProfile:
+                        properties:
+                          localhostProfile:
+                            type: string
+                          type:
+                            type: string
+                        required:
+                        - type
+                        type: object
+                      capabilities:
+                        properties:
+                          add:
+                            items:
+                              type: string
+                            type: array
+                          drop:
+                            items:
+                              type: string
+                            type: array
+                        type: object
+                      privileged:
+                        type: boolean
+                      procMount:
+                        type: string
+                      readOnlyRootFilesystem:
+                        type: boolean
+                      runAsGroup:
+                        format: int64
+                        type: integer
+                      runAsNonRoot:
+                        type: boolean
+                      runAsUser:
+                        format: int64
+                        type: integer
+                      seLinuxOptions:
+                        properties:
+                          level:
+                            type: string
+                          role:
+                            type: string
+                          type:
+                            type: string
+                          user:
+                            type: string
+                        type: object
+                      seccompProfile:
+                        properties:
+                          localhostProfile:
+                            type: string
+                          type:
+                            type: string
+                        required:
+                        - type
+                        type: object
+                      windowsOptions:
+                        properties:
+                          gmsaCredentialSpec:
+                            type: string
+                          gmsaCredentialSpecName:
+                            type: string
+                          hostProcess:
+                            type: boolean
+                          runAsUserName:
+                            type: string
+                        type: object
                     type: object
                   env:
                     description: Extra environment variables for the server. Variables for flags that the operator sets, such as `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
                     items:
-                      description: EnvVar represents an environment variable present in a Container.
                       properties:
                         name:
-                          description: Name of the environment variable. May consist of any printable ASCII characters except '='.
                           type: string
                         value:
-                          description: 'Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables. If a variable cannot be resolved, the reference in the input string will be unchanged. Double $$ are reduced to a single $, which allows for escaping the $(VAR_NAME) syntax: i.e. "$$(VAR_NAME)" will produce the string literal "$(VAR_NAME)". Escaped references will never be expanded, regardless of whether the variable exists or not. Defaults to "".'
                           type: string
                         valueFrom:
-                          description: Source for the environment variable's value. Cannot be used if value is not empty.
                           properties:
                             configMapKeyRef:
-                              description: Selects a key of a ConfigMap.
                               properties:
                                 key:
-                                  description: The key to select from the ConfigMap's Data field. Keys in the BinaryData field are not currently propagated to container env vars.
                                   type: string
                                 name:
-                                  description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                                   type: string
                                 optional:
-                                  description: Specify whether the ConfigMap or its key must be defined
                                   type: boolean
                               required:
                               - key
                               - name
                               type: object
                             fieldRef:
-                              description: 'Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels[''<KEY>'']`, `metadata.annotations[''<KEY>'']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.'
                               properties:
                                 apiVersion:
-                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
                                   type: string
                                 fieldPath:
-                                  description: Path of the field to select in the specified API version.
                                   type: string
                               required:
                               - fieldPath
                               type: object
                             fileKeyRef:
-                              description: FileKeyRef selects a key of the env file. Requires the EnvFiles feature gate to be enabled.
                               properties:
                                 key:
-                                  description: The key within the env file. An invalid key will prevent the pod from starting. The keys defined within a source may consist of any printable ASCII characters except '='. During Alpha stage of the EnvFiles feature gate, the key size is limited to 128 characters.
                                   type: string
                                 optional:
-                                  description: |-
-                                    Specify whether the file or its key must be defined. If the file or key does not exist, then the env var is not published. If optional is set to true and the specified key does not exist, the environment variable will not be set in the Pod's containers.
-
-                                    If optional is set to false and the specified key does not exist, an error will be returned during Pod creation.
                                   type: boolean
                                 path:
-                                  description: The path within the volume from which to select the file. Must be relative and may not contain the '..' path or start with '..'.
                                   type: string
                                 volumeName:
-                                  description: The name of the volume mount containing the env file.
                                   type: string
                               required:
                               - key
@@ -818,32 +1895,24 @@ spec:
                               - volumeName
                               type: object
                             resourceFieldRef:
-                              description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.'
                               properties:
                                 containerName:
-                                  description: 'Container name: required for volumes, optional for env vars'
                                   type: string
                                 divisor:
-                                  description: Specifies the output format of the exposed resources, defaults to "1"
                                   nullable: true
                                   x-kubernetes-int-or-string: true
                                 resource:
-                                  description: 'Required: resource to select'
                                   type: string
                               required:
                               - resource
                               type: object
                             secretKeyRef:
-                              description: Selects a key of a secret in the pod's namespace
                               properties:
                                 key:
-                                  description: The key of the secret to select from.  Must be a valid secret key.
                                   type: string
                                 name:
-                                  description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                                   type: string
                                 optional:
-                                  description: Specify whether the Secret or its key must be defined
                                   type: boolean
                               required:
                               - key
@@ -889,6 +1958,8 @@ spec:
                       rule: '!self.exists(variable, variable.name == ''KVORUM_HOLD'')'
                     - message: 'spec.pod.env sets KVORUM_RECOVER: the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_RECOVER'')'
+                    - message: 'spec.pod.env sets KVORUM_SERVICE_CREDENTIALS_FILE: the operator manages this setting; remove it'
+                      rule: '!self.exists(variable, variable.name == ''KVORUM_SERVICE_CREDENTIALS_FILE'')'
                     - message: 'spec.pod.env sets ETCD_HEARTBEAT_INTERVAL: remove it and set spec.timing.heartbeatIntervalMs instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_HEARTBEAT_INTERVAL'')'
                     - message: 'spec.pod.env sets ETCD_ELECTION_TIMEOUT: remove it and set spec.timing.electionTimeoutMs instead'
@@ -903,25 +1974,25 @@ spec:
                       rule: '!self.exists(variable, variable.name == ''KVORUM_CORRUPTION_CHECK_TIME'')'
                     - message: 'spec.pod.env sets KVORUM_MANAGED_MEMBERSHIP: remove it and set spec.membership instead'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_MANAGED_MEMBERSHIP'')'
-                    - message: 'spec.pod.env sets ETCD_CERT_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_CERT_FILE: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_CERT_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_KEY_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_KEY_FILE: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_KEY_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_TRUSTED_CA_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_TRUSTED_CA_FILE: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_TRUSTED_CA_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_CLIENT_CERT_AUTH: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_CLIENT_CERT_AUTH: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_CLIENT_CERT_AUTH'')'
-                    - message: 'spec.pod.env sets ETCD_AUTO_TLS: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_AUTO_TLS: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_TLS'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_CERT_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_PEER_CERT_FILE: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_CERT_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_KEY_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_PEER_KEY_FILE: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_KEY_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_TRUSTED_CA_FILE: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_PEER_TRUSTED_CA_FILE: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_TRUSTED_CA_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_CLIENT_CERT_AUTH: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_PEER_CLIENT_CERT_AUTH: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_CLIENT_CERT_AUTH'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_AUTO_TLS: managed members use http URLs, so traffic would stay unencrypted; remove it'
+                    - message: 'spec.pod.env sets ETCD_PEER_AUTO_TLS: remove it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_AUTO_TLS'')'
                   extraArgs:
                     description: Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
@@ -935,35 +2006,754 @@ spec:
                     - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(argument, argument.matches(''^--?force-new-cluster(=|$)''))'
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)''))[0]])'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)''))[0]])'
                       optionalOldSelf: true
-                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'))
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))[0]])'
-                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover)(=|$)'') && !(arg in oldSelf))'
-                    - messageExpression: '''spec.pod.extraArgs contains %s: managed members use http URLs, so traffic would stay unencrypted; remove it''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)''))[0]])'
+                      rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'))
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: remove it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)''))[0]])'
                       optionalOldSelf: true
                       rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'))
-                    - messageExpression: '''spec.pod.extraArgs contains %s: managed members use http URLs, so traffic would stay unencrypted; remove it''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))[0]])'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: remove it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))[0]])'
                       rule: '!self.exists(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))'
                   imagePullSecrets:
                     description: Secrets for pulling the image. Changing it triggers a rolling update.
                     items:
-                      description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
                       properties:
                         name:
-                          description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                           type: string
                       required:
                       - name
                       type: object
                     maxItems: 8
                     type: array
+                  initContainers:
+                    description: Containers that run to completion before the sidecars and the server start. Changing it triggers a rolling update.
+                    items:
+                      properties:
+                        args:
+                          items:
+                            type: string
+                          type: array
+                        command:
+                          items:
+                            type: string
+                          type: array
+                        env:
+                          items:
+                            properties:
+                              name:
+                                type: string
+                              value:
+                                type: string
+                              valueFrom:
+                                properties:
+                                  configMapKeyRef:
+                                    properties:
+                                      key:
+                                        type: string
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                  fieldRef:
+                                    properties:
+                                      apiVersion:
+                                        type: string
+                                      fieldPath:
+                                        type: string
+                                    required:
+                                    - fieldPath
+                                    type: object
+                                  fileKeyRef:
+                                    properties:
+                                      key:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                      path:
+                                        type: string
+                                      volumeName:
+                                        type: string
+                                    required:
+                                    - key
+                                    - path
+                                    - volumeName
+                                    type: object
+                                  resourceFieldRef:
+                                    properties:
+                                      containerName:
+                                        type: string
+                                      divisor:
+                                        nullable: true
+                                        x-kubernetes-int-or-string: true
+                                      resource:
+                                        type: string
+                                    required:
+                                    - resource
+                                    type: object
+                                  secretKeyRef:
+                                    properties:
+                                      key:
+                                        type: string
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                type: object
+                            required:
+                            - name
+                            type: object
+                          type: array
+                        envFrom:
+                          items:
+                            properties:
+                              configMapRef:
+                                properties:
+                                  name:
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - name
+                                type: object
+                              prefix:
+                                type: string
+                              secretRef:
+                                properties:
+                                  name:
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - name
+                                type: object
+                            type: object
+                          type: array
+                        image:
+                          type: string
+                        imagePullPolicy:
+                          type: string
+                        lifecycle:
+                          properties:
+                            postStart:
+                              properties:
+                                exec:
+                                  properties:
+                                    command:
+                                      items:
+                                        type: string
+                                      type: array
+                                  type: object
+                                httpGet:
+                                  properties:
+                                    host:
+                                      type: string
+                                    httpHeaders:
+                                      items:
+                                        properties:
+                                          name:
+                                            type: string
+                                          value:
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      type: array
+                                    path:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                    protocol:
+                                      type: string
+                                    scheme:
+                                      type: string
+                                  required:
+                                  - port
+                                  type: object
+                                sleep:
+                                  properties:
+                                    seconds:
+                                      format: int64
+                                      type: integer
+                                  required:
+                                  - seconds
+                                  type: object
+                                tcpSocket:
+                                  properties:
+                                    host:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                  required:
+                                  - port
+                                  type: object
+                              type: object
+                            preStop:
+                              properties:
+                                exec:
+                                  properties:
+                                    command:
+                                      items:
+                                        type: string
+                                      type: array
+                                  type: object
+                                httpGet:
+                                  properties:
+                                    host:
+                                      type: string
+                                    httpHeaders:
+                                      items:
+                                        properties:
+                                          name:
+                                            type: string
+                                          value:
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      type: array
+                                    path:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                    protocol:
+                                      type: string
+                                    scheme:
+                                      type: string
+                                  required:
+                                  - port
+                                  type: object
+                                sleep:
+                                  properties:
+                                    seconds:
+                                      format: int64
+                                      type: integer
+                                  required:
+                                  - seconds
+                                  type: object
+                                tcpSocket:
+                                  properties:
+                                    host:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                  required:
+                                  - port
+                                  type: object
+                              type: object
+                            stopSignal:
+                              type: string
+                          type: object
+                        livenessProbe:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            failureThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            grpc:
+                              properties:
+                                mode:
+                                  type: string
+                                port:
+                                  format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
+                                  type: integer
+                                service:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        type: string
+                                      value:
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  type: array
+                                path:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                protocol:
+                                  type: string
+                                scheme:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            initialDelaySeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            periodSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            successThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            tcpSocket:
+                              properties:
+                                host:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                            terminationGracePeriodSeconds:
+                              format: int64
+                              type: integer
+                            timeoutSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          type: object
+                        name:
+                          maxLength: 63
+                          type: string
+                        ports:
+                          items:
+                            properties:
+                              containerPort:
+                                format: int32
+                                maximum: 2147483647.0
+                                minimum: -2147483648.0
+                                type: integer
+                              hostIP:
+                                type: string
+                              hostPort:
+                                format: int32
+                                maximum: 2147483647.0
+                                minimum: -2147483648.0
+                                type: integer
+                              name:
+                                type: string
+                              protocol:
+                                type: string
+                            required:
+                            - containerPort
+                            type: object
+                          type: array
+                        readinessProbe:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            failureThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            grpc:
+                              properties:
+                                mode:
+                                  type: string
+                                port:
+                                  format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
+                                  type: integer
+                                service:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        type: string
+                                      value:
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  type: array
+                                path:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                protocol:
+                                  type: string
+                                scheme:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            initialDelaySeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            periodSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            successThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            tcpSocket:
+                              properties:
+                                host:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                            terminationGracePeriodSeconds:
+                              format: int64
+                              type: integer
+                            timeoutSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          type: object
+                        resizePolicy:
+                          items:
+                            properties:
+                              resourceName:
+                                type: string
+                              restartPolicy:
+                                type: string
+                            required:
+                            - resourceName
+                            - restartPolicy
+                            type: object
+                          type: array
+                        resources:
+                          properties:
+                            claims:
+                              items:
+                                properties:
+                                  name:
+                                    type: string
+                                  request:
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              type: array
+                            limits:
+                              additionalProperties:
+                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                                x-kubernetes-int-or-string: true
+                              type: object
+                            requests:
+                              additionalProperties:
+                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                                x-kubernetes-int-or-string: true
+                              type: object
+                          type: object
+                        restartPolicy:
+                          type: string
+                        restartPolicyRules:
+                          items:
+                            properties:
+                              action:
+                                type: string
+                              exitCodes:
+                                properties:
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      format: int32
+                                      maximum: 2147483647.0
+                                      minimum: -2147483648.0
+                                      type: integer
+                                    type: array
+                                required:
+                                - operator
+                                type: object
+                            required:
+                            - action
+                            type: object
+                          type: array
+                        securityContext:
+                          properties:
+                            allowPrivilegeEscalation:
+                              type: boolean
+                            appArmorProfile:
+                              properties:
+                                localhostProfile:
+                                  type: string
+                                type:
+                                  type: string
+                              required:
+                              - type
+                              type: object
+                            capabilities:
+                              properties:
+                                add:
+                                  items:
+                                    type: string
+                                  type: array
+                                drop:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            privileged:
+                              type: boolean
+                            procMount:
+                              type: string
+                            readOnlyRootFilesystem:
+                              type: boolean
+                            runAsGroup:
+                              format: int64
+                              type: integer
+                            runAsNonRoot:
+                              type: boolean
+                            runAsUser:
+                              format: int64
+                              type: integer
+                            seLinuxOptions:
+                              properties:
+                                level:
+                                  type: string
+                                role:
+                                  type: string
+                                type:
+                                  type: string
+                                user:
+                                  type: string
+                              type: object
+                            seccompProfile:
+                              properties:
+                                localhostProfile:
+                                  type: string
+                                type:
+                                  type: string
+                              required:
+                              - type
+                              type: object
+                            windowsOptions:
+                              properties:
+                                gmsaCredentialSpec:
+                                  type: string
+                                gmsaCredentialSpecName:
+                                  type: string
+                                hostProcess:
+                                  type: boolean
+                                runAsUserName:
+                                  type: string
+                              type: object
+                          type: object
+                        startupProbe:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            failureThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            grpc:
+                              properties:
+                                mode:
+                                  type: string
+                                port:
+                                  format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
+                                  type: integer
+                                service:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        type: string
+                                      value:
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  type: array
+                                path:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                protocol:
+                                  type: string
+                                scheme:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            initialDelaySeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            periodSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            successThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            tcpSocket:
+                              properties:
+                                host:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                            terminationGracePeriodSeconds:
+                              format: int64
+                              type: integer
+                            timeoutSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          type: object
+                        stdin:
+                          type: boolean
+                        stdinOnce:
+                          type: boolean
+                        terminationMessagePath:
+                          type: string
+                        terminationMessagePolicy:
+                          type: string
+                        tty:
+                          type: boolean
+                        volumeDevices:
+                          items:
+                            properties:
+                              devicePath:
+                                type: string
+                              name:
+                                type: string
+                            required:
+                            - devicePath
+                            - name
+                            type: object
+                          type: array
+                        volumeMounts:
+                          items:
+                            properties:
+                              bindMountOptions:
+                                items:
+                                  type: string
+                                type: array
+                              mountPath:
+                                type: string
+                              mountPropagation:
+                                type: string
+                              name:
+                                maxLength: 63
+                                type: string
+                              readOnly:
+                                type: boolean
+                              recursiveReadOnly:
+                                type: string
+                              subPath:
+                                type: string
+                              subPathExpr:
+                                type: string
+                            required:
+                            - mountPath
+                            - name
+                            type: object
+                          maxItems: 16
+                          type: array
+                        workingDir:
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.pod.initContainers has the name %s: use lowercase letters, digits and dashes''.format([self.filter(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                      rule: '!self.exists(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
+                    - messageExpression: '''spec.pod.initContainers has the name %s: the operator uses this name; choose another''.format([self.filter(item, item.name.matches(''^member$''))[0].name])'
+                      rule: '!self.exists(item, item.name.matches(''^member$''))'
+                    - messageExpression: '''spec.pod.initContainers has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
+                    - messageExpression: '''spec.pod.initContainers: container %s has no image; set one''.format([self.filter(item, !has(item.image) || item.image == '''')[0].name])'
+                      rule: '!self.exists(item, !has(item.image) || item.image == '''')'
                   labels:
                     additionalProperties:
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
                       type: string
-                    description: Extra Pod labels. The operator's labels take precedence. Changing it triggers a rolling update.
+                    description: Extra Pod labels. The operator's labels take precedence. Changing it does not restart Pods.
                     maxProperties: 32
                     type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.pod.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -981,20 +2771,11 @@ spec:
                     nullable: true
                     properties:
                       claims:
-                        description: |-
-                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
-
-                          This field depends on the DynamicResourceAllocation feature gate.
-
-                          This field is immutable. It can only be set for containers.
                         items:
-                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
                           properties:
                             name:
-                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
                               type: string
                             request:
-                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
                               type: string
                           required:
                           - name
@@ -1005,14 +2786,91 @@ spec:
                           description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
                           pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                           x-kubernetes-int-or-string: true
-                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
                           description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
                           pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                           x-kubernetes-int-or-string: true
-                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        type: object
+                    type: object
+                  securityContext:
+                    description: Security context of all Pods of the cluster. If unset, the user, group and `fsGroup` are 65532. If set, the operator adds no IDs, so `{}` lets OpenShift assign them. `runAsNonRoot` defaults to true and `seccompProfile` to `RuntimeDefault`. Changing it triggers a rolling update.
+                    nullable: true
+                    properties:
+                      appArmorProfile:
+                        properties:
+                          localhostProfile:
+                            type: string
+                          type:
+                            type: string
+                        required:
+                        - type
+                        type: object
+                      fsGroup:
+                        format: int64
+                        type: integer
+                      fsGroupChangePolicy:
+                        type: string
+                      runAsGroup:
+                        format: int64
+                        type: integer
+                      runAsNonRoot:
+                        type: boolean
+                      runAsUser:
+                        format: int64
+                        type: integer
+                      seLinuxChangePolicy:
+                        type: string
+                      seLinuxOptions:
+                        properties:
+                          level:
+                            type: string
+                          role:
+                            type: string
+                          type:
+                            type: string
+                          user:
+                            type: string
+                        type: object
+                      seccompProfile:
+                        properties:
+                          localhostProfile:
+                            type: string
+                          type:
+                            type: string
+                        required:
+                        - type
+                        type: object
+                      supplementalGroups:
+                        items:
+                          format: int64
+                          type: integer
+                        type: array
+                      supplementalGroupsPolicy:
+                        type: string
+                      sysctls:
+                        items:
+                          properties:
+                            name:
+                              type: string
+                            value:
+                              type: string
+                          required:
+                          - name
+                          - value
+                          type: object
+                        type: array
+                      windowsOptions:
+                        properties:
+                          gmsaCredentialSpec:
+                            type: string
+                          gmsaCredentialSpecName:
+                            type: string
+                          hostProcess:
+                            type: boolean
+                          runAsUserName:
+                            type: string
                         type: object
                     type: object
                   serviceAccountName:
@@ -1021,51 +2879,757 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  sidecars:
+                    description: 'Containers that run beside the server, as Kubernetes sidecar containers: they start before it and stop after it. Changing it triggers a rolling update.'
+                    items:
+                      properties:
+                        args:
+                          items:
+                            type: string
+                          type: array
+                        command:
+                          items:
+                            type: string
+                          type: array
+                        env:
+                          items:
+                            properties:
+                              name:
+                                type: string
+                              value:
+                                type: string
+                              valueFrom:
+                                properties:
+                                  configMapKeyRef:
+                                    properties:
+                                      key:
+                                        type: string
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                  fieldRef:
+                                    properties:
+                                      apiVersion:
+                                        type: string
+                                      fieldPath:
+                                        type: string
+                                    required:
+                                    - fieldPath
+                                    type: object
+                                  fileKeyRef:
+                                    properties:
+                                      key:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                      path:
+                                        type: string
+                                      volumeName:
+                                        type: string
+                                    required:
+                                    - key
+                                    - path
+                                    - volumeName
+                                    type: object
+                                  resourceFieldRef:
+                                    properties:
+                                      containerName:
+                                        type: string
+                                      divisor:
+                                        nullable: true
+                                        x-kubernetes-int-or-string: true
+                                      resource:
+                                        type: string
+                                    required:
+                                    - resource
+                                    type: object
+                                  secretKeyRef:
+                                    properties:
+                                      key:
+                                        type: string
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                type: object
+                            required:
+                            - name
+                            type: object
+                          type: array
+                        envFrom:
+                          items:
+                            properties:
+                              configMapRef:
+                                properties:
+                                  name:
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - name
+                                type: object
+                              prefix:
+                                type: string
+                              secretRef:
+                                properties:
+                                  name:
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - name
+                                type: object
+                            type: object
+                          type: array
+                        image:
+                          type: string
+                        imagePullPolicy:
+                          type: string
+                        lifecycle:
+                          properties:
+                            postStart:
+                              properties:
+                                exec:
+                                  properties:
+                                    command:
+                                      items:
+                                        type: string
+                                      type: array
+                                  type: object
+                                httpGet:
+                                  properties:
+                                    host:
+                                      type: string
+                                    httpHeaders:
+                                      items:
+                                        properties:
+                                          name:
+                                            type: string
+                                          value:
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      type: array
+                                    path:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                    protocol:
+                                      type: string
+                                    scheme:
+                                      type: string
+                                  required:
+                                  - port
+                                  type: object
+                                sleep:
+                                  properties:
+                                    seconds:
+                                      format: int64
+                                      type: integer
+                                  required:
+                                  - seconds
+                                  type: object
+                                tcpSocket:
+                                  properties:
+                                    host:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                  required:
+                                  - port
+                                  type: object
+                              type: object
+                            preStop:
+                              properties:
+                                exec:
+                                  properties:
+                                    command:
+                                      items:
+                                        type: string
+                                      type: array
+                                  type: object
+                                httpGet:
+                                  properties:
+                                    host:
+                                      type: string
+                                    httpHeaders:
+                                      items:
+                                        properties:
+                                          name:
+                                            type: string
+                                          value:
+                                            type: string
+                                        required:
+                                        - name
+                                        - value
+                                        type: object
+                                      type: array
+                                    path:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                    protocol:
+                                      type: string
+                                    scheme:
+                                      type: string
+                                  required:
+                                  - port
+                                  type: object
+                                sleep:
+                                  properties:
+                                    seconds:
+                                      format: int64
+                                      type: integer
+                                  required:
+                                  - seconds
+                                  type: object
+                                tcpSocket:
+                                  properties:
+                                    host:
+                                      type: string
+                                    port:
+                                      x-kubernetes-int-or-string: true
+                                  required:
+                                  - port
+                                  type: object
+                              type: object
+                            stopSignal:
+                              type: string
+                          type: object
+                        livenessProbe:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            failureThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            grpc:
+                              properties:
+                                mode:
+                                  type: string
+                                port:
+                                  format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
+                                  type: integer
+                                service:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        type: string
+                                      value:
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  type: array
+                                path:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                protocol:
+                                  type: string
+                                scheme:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            initialDelaySeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            periodSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            successThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            tcpSocket:
+                              properties:
+                                host:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                            terminationGracePeriodSeconds:
+                              format: int64
+                              type: integer
+                            timeoutSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          type: object
+                        name:
+                          maxLength: 63
+                          type: string
+                        ports:
+                          items:
+                            properties:
+                              containerPort:
+                                format: int32
+                                maximum: 2147483647.0
+                                minimum: -2147483648.0
+                                type: integer
+                              hostIP:
+                                type: string
+                              hostPort:
+                                format: int32
+                                maximum: 2147483647.0
+                                minimum: -2147483648.0
+                                type: integer
+                              name:
+                                type: string
+                              protocol:
+                                type: string
+                            required:
+                            - containerPort
+                            type: object
+                          type: array
+                        readinessProbe:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            failureThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            grpc:
+                              properties:
+                                mode:
+                                  type: string
+                                port:
+                                  format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
+                                  type: integer
+                                service:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        type: string
+                                      value:
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  type: array
+                                path:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                protocol:
+                                  type: string
+                                scheme:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            initialDelaySeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            periodSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            successThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            tcpSocket:
+                              properties:
+                                host:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                            terminationGracePeriodSeconds:
+                              format: int64
+                              type: integer
+                            timeoutSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          type: object
+                        resizePolicy:
+                          items:
+                            properties:
+                              resourceName:
+                                type: string
+                              restartPolicy:
+                                type: string
+                            required:
+                            - resourceName
+                            - restartPolicy
+                            type: object
+                          type: array
+                        resources:
+                          properties:
+                            claims:
+                              items:
+                                properties:
+                                  name:
+                                    type: string
+                                  request:
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              type: array
+                            limits:
+                              additionalProperties:
+                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                                x-kubernetes-int-or-string: true
+                              type: object
+                            requests:
+                              additionalProperties:
+                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                                x-kubernetes-int-or-string: true
+                              type: object
+                          type: object
+                        restartPolicy:
+                          type: string
+                        restartPolicyRules:
+                          items:
+                            properties:
+                              action:
+                                type: string
+                              exitCodes:
+                                properties:
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      format: int32
+                                      maximum: 2147483647.0
+                                      minimum: -2147483648.0
+                                      type: integer
+                                    type: array
+                                required:
+                                - operator
+                                type: object
+                            required:
+                            - action
+                            type: object
+                          type: array
+                        securityContext:
+                          properties:
+                            allowPrivilegeEscalation:
+                              type: boolean
+                            appArmorProfile:
+                              properties:
+                                localhostProfile:
+                                  type: string
+                                type:
+                                  type: string
+                              required:
+                              - type
+                              type: object
+                            capabilities:
+                              properties:
+                                add:
+                                  items:
+                                    type: string
+                                  type: array
+                                drop:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            privileged:
+                              type: boolean
+                            procMount:
+                              type: string
+                            readOnlyRootFilesystem:
+                              type: boolean
+                            runAsGroup:
+                              format: int64
+                              type: integer
+                            runAsNonRoot:
+                              type: boolean
+                            runAsUser:
+                              format: int64
+                              type: integer
+                            seLinuxOptions:
+                              properties:
+                                level:
+                                  type: string
+                                role:
+                                  type: string
+                                type:
+                                  type: string
+                                user:
+                                  type: string
+                              type: object
+                            seccompProfile:
+                              properties:
+                                localhostProfile:
+                                  type: string
+                                type:
+                                  type: string
+                              required:
+                              - type
+                              type: object
+                            windowsOptions:
+                              properties:
+                                gmsaCredentialSpec:
+                                  type: string
+                                gmsaCredentialSpecName:
+                                  type: string
+                                hostProcess:
+                                  type: boolean
+                                runAsUserName:
+                                  type: string
+                              type: object
+                          type: object
+                        startupProbe:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    type: string
+                                  type: array
+                              type: object
+                            failureThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            grpc:
+                              properties:
+                                mode:
+                                  type: string
+                                port:
+                                  format: int32
+                                  maximum: 2147483647.0
+                                  minimum: -2147483648.0
+                                  type: integer
+                                service:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        type: string
+                                      value:
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  type: array
+                                path:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                protocol:
+                                  type: string
+                                scheme:
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            initialDelaySeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            periodSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            successThreshold:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            tcpSocket:
+                              properties:
+                                host:
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                            terminationGracePeriodSeconds:
+                              format: int64
+                              type: integer
+                            timeoutSeconds:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          type: object
+                        stdin:
+                          type: boolean
+                        stdinOnce:
+                          type: boolean
+                        terminationMessagePath:
+                          type: string
+                        terminationMessagePolicy:
+                          type: string
+                        tty:
+                          type: boolean
+                        volumeDevices:
+                          items:
+                            properties:
+                              devicePath:
+                                type: string
+                              name:
+                                type: string
+                            required:
+                            - devicePath
+                            - name
+                            type: object
+                          type: array
+                        volumeMounts:
+                          items:
+                            properties:
+                              bindMountOptions:
+                                items:
+                                  type: string
+                                type: array
+                              mountPath:
+                                type: string
+                              mountPropagation:
+                                type: string
+                              name:
+                                maxLength: 63
+                                type: string
+                              readOnly:
+                                type: boolean
+                              recursiveReadOnly:
+                                type: string
+                              subPath:
+                                type: string
+                              subPathExpr:
+                                type: string
+                            required:
+                            - mountPath
+                            - name
+                            type: object
+                          maxItems: 16
+                          type: array
+                        workingDir:
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.pod.sidecars has the name %s: use lowercase letters, digits and dashes''.format([self.filter(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                      rule: '!self.exists(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
+                    - messageExpression: '''spec.pod.sidecars has the name %s: the operator uses this name; choose another''.format([self.filter(item, item.name.matches(''^member$''))[0].name])'
+                      rule: '!self.exists(item, item.name.matches(''^member$''))'
+                    - messageExpression: '''spec.pod.sidecars has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
+                    - messageExpression: '''spec.pod.sidecars: container %s has no image; set one''.format([self.filter(item, !has(item.image) || item.image == '''')[0].name])'
+                      rule: '!self.exists(item, !has(item.image) || item.image == '''')'
+                    - messageExpression: '''spec.pod.sidecars: container %s must always restart; remove its restartPolicy''.format([self.filter(item, has(item.restartPolicy) && item.restartPolicy != ''Always'')[0].name])'
+                      rule: '!self.exists(item, has(item.restartPolicy) && item.restartPolicy != ''Always'')'
                   tolerations:
                     description: Node taints that the Pods tolerate. Changing it triggers a rolling update.
                     items:
-                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
                       properties:
                         effect:
-                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
                           type: string
                         key:
-                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
                           type: string
                         operator:
-                          description: Operator represents a key's relationship to the value. Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category. Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
                           type: string
                         tolerationSeconds:
-                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
                           format: int64
                           type: integer
                         value:
-                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
                           type: string
                       type: object
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: How to spread the Pods. Defaults to a best-effort spread across nodes. Changing it triggers a rolling update.
+                    description: How to spread the Pods. Defaults to a best-effort spread across nodes and zones. Changing it triggers a rolling update.
                     items:
-                      description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
                         labelSelector:
-                          description: LabelSelector is used to find matching pods. Pods that match this label selector are counted to determine the number of pods in their corresponding topology domain.
                           properties:
                             matchExpressions:
-                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
                               items:
-                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
                                 properties:
                                   key:
-                                    description: key is the label key that the selector applies to.
                                     type: string
                                   operator:
-                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
                                     type: string
                                   values:
-                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
                                     items:
                                       type: string
                                     type: array
@@ -1077,52 +3641,29 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
                               type: object
                           type: object
                         matchLabelKeys:
-                          description: |-
-                            MatchLabelKeys is a set of pod label keys to select the pods over which spreading will be calculated. The keys are used to lookup values from the incoming pod labels, those key-value labels are ANDed with labelSelector to select the group of existing pods over which spreading will be calculated for the incoming pod. The same key is forbidden to exist in both MatchLabelKeys and LabelSelector. MatchLabelKeys cannot be set when LabelSelector isn't set. Keys that don't exist in the incoming pod labels will be ignored. A null or empty list means only match against labelSelector.
-
-                            This is a beta field and requires the MatchLabelKeysInPodTopologySpread feature gate to be enabled (enabled by default).
                           items:
                             type: string
                           type: array
                         maxSkew:
-                          description: 'MaxSkew describes the degree to which pods may be unevenly distributed. When `whenUnsatisfiable=DoNotSchedule`, it is the maximum permitted difference between the number of matching pods in the target topology and the global minimum. The global minimum is the minimum number of matching pods in an eligible domain or zero if the number of eligible domains is less than MinDomains. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 2/2/1: In this case, the global minimum is 1. | zone1 | zone2 | zone3 | |  P P  |  P P  |   P   | - if MaxSkew is 1, incoming pod can only be scheduled to zone3 to become 2/2/2; scheduling it onto zone1(zone2) would make the ActualSkew(3-1) on zone1(zone2) violate MaxSkew(1). - if MaxSkew is 2, incoming pod can be scheduled onto any zone. When `whenUnsatisfiable=ScheduleAnyway`, it is used to give higher precedence to topologies that satisfy it. It''s a required field. Default value is 1 and 0 is not allowed.'
                           format: int32
                           maximum: 2147483647.0
                           minimum: -2147483648.0
                           type: integer
                         minDomains:
-                          description: |-
-                            MinDomains indicates a minimum number of eligible domains. When the number of eligible domains with matching topology keys is less than minDomains, Pod Topology Spread treats "global minimum" as 0, and then the calculation of Skew is performed. And when the number of eligible domains with matching topology keys equals or greater than minDomains, this value has no effect on scheduling. As a result, when the number of eligible domains is less than minDomains, scheduler won't schedule more than maxSkew Pods to those domains. If value is nil, the constraint behaves as if MinDomains is equal to 1. Valid values are integers greater than 0. When value is not nil, WhenUnsatisfiable must be DoNotSchedule.
-
-                            For example, in a 3-zone cluster, MaxSkew is set to 2, MinDomains is set to 5 and pods with the same labelSelector spread as 2/2/2: | zone1 | zone2 | zone3 | |  P P  |  P P  |  P P  | The number of domains is less than 5(MinDomains), so "global minimum" is treated as 0. In this situation, new pod with the same labelSelector cannot be scheduled, because computed skew will be 3(3 - 0) if new Pod is scheduled to any of the three zones, it will violate MaxSkew.
                           format: int32
                           maximum: 2147483647.0
                           minimum: -2147483648.0
                           type: integer
                         nodeAffinityPolicy:
-                          description: |-
-                            NodeAffinityPolicy indicates how we will treat Pod's nodeAffinity/nodeSelector when calculating pod topology spread skew. Options are: - Honor: only nodes matching nodeAffinity/nodeSelector are included in the calculations. - Ignore: nodeAffinity/nodeSelector are ignored. All nodes are included in the calculations.
-
-                            If this value is nil, the behavior is equivalent to the Honor policy.
                           type: string
                         nodeTaintsPolicy:
-                          description: |-
-                            NodeTaintsPolicy indicates how we will treat node taints when calculating pod topology spread skew. Options are: - Honor: nodes without taints, along with tainted nodes for which the incoming pod has a toleration, are included. - Ignore: node taints are ignored. All nodes are included.
-
-                            If this value is nil, the behavior is equivalent to the Ignore policy.
                           type: string
                         topologyKey:
-                          description: TopologyKey is the key of node labels. Nodes that have a label with this key and identical values are considered to be in the same topology. We consider each <key, value> as a "bucket", and try to put balanced number of pods into each bucket. We define a domain as a particular instance of a topology. Also, we define an eligible domain as a domain whose nodes meet the requirements of nodeAffinityPolicy and nodeTaintsPolicy. e.g. If TopologyKey is "kubernetes.io/hostname", each Node is a domain of that topology. And, if TopologyKey is "topology.kubernetes.io/zone", each zone is a domain of that topology. It's a required field.
                           type: string
                         whenUnsatisfiable:
-                          description: |-
-                            WhenUnsatisfiable indicates how to deal with a pod if it doesn't satisfy the spread constraint. - DoNotSchedule (default) tells the scheduler not to schedule it. - ScheduleAnyway tells the scheduler to schedule the pod in any location,
-                              but giving higher precedence to topologies that would help reduce the
-                              skew. A constraint is considered "Unsatisfiable" for an incoming pod if and only if every possible node assignment for that pod would violate "MaxSkew" on some topology. For example, in a 3-zone cluster, MaxSkew is set to 1, and pods with the same labelSelector spread as 3/1/1: | zone1 | zone2 | zone3 | | P P P |   P   |   P   | If WhenUnsatisfiable is set to DoNotSchedule, incoming pod can only be scheduled to zone2(zone3) to become 3/2/1(3/1/2) as ActualSkew(2-1) on zone2(zone3) satisfies MaxSkew(1). In other words, the cluster can still be imbalanced, but scheduler won't make it *more* imbalanced. It's a required field.
                           type: string
                       required:
                       - maxSkew
@@ -1131,7 +3672,969 @@ spec:
                       type: object
                     maxItems: 8
                     type: array
+                  volumeMounts:
+                    description: Extra mounts in the server's container, outside `/var/lib/kvorum` and `/etc/kvorum`. Changing it triggers a rolling update.
+                    items:
+                      properties:
+                        bindMountOptions:
+                          items:
+                            type: string
+                          type: array
+                        mountPath:
+                          maxLength: 1024
+                          type: string
+                        mountPropagation:
+                          type: string
+                        name:
+                          maxLength: 63
+                          type: string
+                        readOnly:
+                          type: boolean
+                        recursiveReadOnly:
+                          type: string
+                        subPath:
+                          type: string
+                        subPathExpr:
+                          type: string
+                      required:
+                      - mountPath
+                      - name
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.pod.volumeMounts has the mountPath %s: use a plain path outside /var/lib/kvorum and /etc/kvorum''.format([self.filter(item, item.mountPath.matches(''^/*(var/+lib|etc)/+kvorum(/|$)|(^|/)[.][.]?(/|$)''))[0].mountPath])'
+                      rule: '!self.exists(item, item.mountPath.matches(''^/*(var/+lib|etc)/+kvorum(/|$)|(^|/)[.][.]?(/|$)''))'
+                  volumes:
+                    description: Extra volumes. The names `data` (the member's PVC) and `kvorum-*` are reserved. Changing it triggers a rolling update.
+                    items:
+                      properties:
+                        awsElasticBlockStore:
+                          properties:
+                            fsType:
+                              type: string
+                            partition:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            readOnly:
+                              type: boolean
+                            volumeID:
+                              type: string
+                          required:
+                          - volumeID
+                          type: object
+                        azureDisk:
+                          properties:
+                            cachingMode:
+                              type: string
+                            diskName:
+                              type: string
+                            diskURI:
+                              type: string
+                            fsType:
+                              type: string
+                            kind:
+                              type: string
+                            readOnly:
+                              type: boolean
+                          required:
+                          - diskName
+                          - diskURI
+                          type: object
+                        azureFile:
+                          properties:
+                            readOnly:
+                              type: boolean
+                            secretName:
+                              type: string
+                            shareName:
+                              type: string
+                          required:
+                          - secretName
+                          - shareName
+                          type: object
+                        cephfs:
+                          properties:
+                            monitors:
+                              items:
+                                type: string
+                              type: array
+                            path:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            secretFile:
+                              type: string
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            user:
+                              type: string
+                          required:
+                          - monitors
+                          type: object
+                        cinder:
+                          properties:
+                            fsType:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            volumeID:
+                              type: string
+                          required:
+                          - volumeID
+                          type: object
+                        configMap:
+                          properties:
+                            defaultMode:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            defaultUser:
+                              format: int64
+                              type: integer
+                            items:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  mode:
+                                    format: int32
+                                    maximum: 2147483647.0
+                                    minimum: -2147483648.0
+                                    type: integer
+                                  path:
+                                    type: string
+                                  user:
+                                    format: int64
+                                    type: integer
+                                required:
+                                - key
+                                - path
+                                type: object
+                              type: array
+                            name:
+                              type: string
+                            optional:
+                              type: boolean
+                          required:
+                          - name
+                          type: object
+                        csi:
+                          properties:
+                            driver:
+                              type: string
+                            fsType:
+                              type: string
+                            nodePublishSecretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            readOnly:
+                              type: boolean
+                            volumeAttributes:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          required:
+                          - driver
+                          type: object
+                        downwardAPI:
+                          properties:
+                            defaultMode:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            defaultUser:
+                              format: int64
+                              type: integer
+                            items:
+                              items:
+                                properties:
+                                  fieldRef:
+                                    properties:
+                                      apiVersion:
+                                        type: string
+                                      fieldPath:
+                                        type: string
+                                    required:
+                                    - fieldPath
+                                    type: object
+                                  mode:
+                                    format: int32
+                                    maximum: 2147483647.0
+                                    minimum: -2147483648.0
+                                    type: integer
+                                  path:
+                                    type: string
+                                  resourceFieldRef:
+                                    properties:
+                                      containerName:
+                                        type: string
+                                      divisor:
+                                        nullable: true
+                                        x-kubernetes-int-or-string: true
+                                      resource:
+                                        type: string
+                                    required:
+                                    - resource
+                                    type: object
+                                  user:
+                                    format: int64
+                                    type: integer
+                                required:
+                                - path
+                                type: object
+                              type: array
+                          type: object
+                        emptyDir:
+                          properties:
+                            medium:
+                              type: string
+                            mode:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            sizeLimit:
+                              nullable: true
+                              x-kubernetes-int-or-string: true
+                          type: object
+                        ephemeral:
+                          properties:
+                            volumeClaimTemplate:
+                              properties:
+                                metadata:
+                                  properties:
+                                    annotations:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                    creationTimestamp:
+                                      format: date-time
+                                      type: string
+                                    deletionGracePeriodSeconds:
+                                      format: int64
+                                      type: integer
+                                    deletionTimestamp:
+                                      format: date-time
+                                      type: string
+                                    finalizers:
+                                      items:
+                                        type: string
+                                      type: array
+                                    generateName:
+                                      type: string
+                                    generation:
+                                      format: int64
+                                      type: integer
+                                    labels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                    managedFields:
+                                      items:
+                                        properties:
+                                          apiVersion:
+                                            type: string
+                                          fieldsType:
+                                            type: string
+                                          fieldsV1:
+                                            type: object
+                                          manager:
+                                            type: string
+                                          operation:
+                                            type: string
+                                          subresource:
+                                            type: string
+                                          time:
+                                            format: date-time
+                                            type: string
+                                        type: object
+                                      type: array
+                                    name:
+                                      type: string
+                                    namespace:
+                                      type: string
+                                    ownerReferences:
+                                      items:
+                                        properties:
+                                          apiVersion:
+                                            type: string
+                                          blockOwnerDeletion:
+                                            type: boolean
+                                          controller:
+                                            type: boolean
+                                          kind:
+                                            type: string
+                                          name:
+                                            type: string
+                                          uid:
+                                            type: string
+                                        required:
+                                        - apiVersion
+                                        - kind
+                                        - name
+                                        - uid
+                                        type: object
+                                      type: array
+                                    resourceVersion:
+                                      type: string
+                                    selfLink:
+                                      type: string
+                                    uid:
+                                      type: string
+                                  type: object
+                                spec:
+                                  properties:
+                                    accessModes:
+                                      items:
+                                        type: string
+                                      type: array
+                                    dataSource:
+                                      properties:
+                                        apiGroup:
+                                          type: string
+                                        kind:
+                                          type: string
+                                        name:
+                                          type: string
+                                      required:
+                                      - kind
+                                      - name
+                                      type: object
+                                    dataSourceRef:
+                                      properties:
+                                        apiGroup:
+                                          type: string
+                                        kind:
+                                          type: string
+                                        name:
+                                          type: string
+                                        namespace:
+                                          type: string
+                                      required:
+                                      - kind
+                                      - name
+                                      type: object
+                                    resources:
+                                      properties:
+                                        limits:
+                                          additionalProperties:
+                                            description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                            x-kubernetes-int-or-string: true
+                                          type: object
+                                        requests:
+                                          additionalProperties:
+                                            description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                            x-kubernetes-int-or-string: true
+                                          type: object
+                                      type: object
+                                    selector:
+                                      properties:
+                                        matchExpressions:
+                                          items:
+                                            properties:
+                                              key:
+                                                type: string
+                                              operator:
+                                                type: string
+                                              values:
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          type: object
+                                      type: object
+                                    storageClassName:
+                                      type: string
+                                    volumeAttributesClassName:
+                                      type: string
+                                    volumeMode:
+                                      type: string
+                                    volumeName:
+                                      type: string
+                                  type: object
+                              required:
+                              - spec
+                              type: object
+                          type: object
+                        fc:
+                          properties:
+                            fsType:
+                              type: string
+                            lun:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            readOnly:
+                              type: boolean
+                            targetWWNs:
+                              items:
+                                type: string
+                              type: array
+                            wwids:
+                              items:
+                                type: string
+                              type: array
+                          type: object
+                        flexVolume:
+                          properties:
+                            driver:
+                              type: string
+                            fsType:
+                              type: string
+                            options:
+                              additionalProperties:
+                                type: string
+                              type: object
+                            readOnly:
+                              type: boolean
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                          required:
+                          - driver
+                          type: object
+                        flocker:
+                          properties:
+                            datasetName:
+                              type: string
+                            datasetUUID:
+                              type: string
+                          type: object
+                        gcePersistentDisk:
+                          properties:
+                            fsType:
+                              type: string
+                            partition:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            pdName:
+                              type: string
+                            readOnly:
+                              type: boolean
+                          required:
+                          - pdName
+                          type: object
+                        gitRepo:
+                          properties:
+                            directory:
+                              type: string
+                            repository:
+                              type: string
+                            revision:
+                              type: string
+                          required:
+                          - repository
+                          type: object
+                        glusterfs:
+                          properties:
+                            endpoints:
+                              type: string
+                            path:
+                              type: string
+                            readOnly:
+                              type: boolean
+                          required:
+                          - endpoints
+                          - path
+                          type: object
+                        hostPath:
+                          properties:
+                            path:
+                              type: string
+                            type:
+                              type: string
+                          required:
+                          - path
+                          type: object
+                        image:
+                          properties:
+                            pullPolicy:
+                              type: string
+                            reference:
+                              type: string
+                          type: object
+                        iscsi:
+                          properties:
+                            chapAuthDiscovery:
+                              type: boolean
+                            chapAuthSession:
+                              type: boolean
+                            fsType:
+                              type: string
+                            initiatorName:
+                              type: string
+                            iqn:
+                              type: string
+                            iscsiInterface:
+                              type: string
+                            lun:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            portals:
+                              items:
+                                type: string
+                              type: array
+                            readOnly:
+                              type: boolean
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            targetPortal:
+                              type: string
+                          required:
+                          - iqn
+                          - lun
+                          - targetPortal
+                          type: object
+                        name:
+                          maxLength: 63
+                          type: string
+                        nfs:
+                          properties:
+                            path:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            server:
+                              type: string
+                          required:
+                          - path
+                          - server
+                          type: object
+                        persistentVolumeClaim:
+                          properties:
+                            claimName:
+                              type: string
+                            readOnly:
+                              type: boolean
+                          required:
+                          - claimName
+                          type: object
+                        photonPersistentDisk:
+                          properties:
+                            fsType:
+                              type: string
+                            pdID:
+                              type: string
+                          required:
+                          - pdID
+                          type: object
+                        portworxVolume:
+                          properties:
+                            fsType:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            volumeID:
+                              type: string
+                          required:
+                          - volumeID
+                          type: object
+                        projected:
+                          properties:
+                            defaultMode:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            defaultUser:
+                              format: int64
+                              type: integer
+                            sources:
+                              items:
+                                properties:
+                                  clusterTrustBundle:
+                                    properties:
+                                      labelSelector:
+                                        properties:
+                                          matchExpressions:
+                                            items:
+                                              properties:
+                                                key:
+                                                  type: string
+                                                operator:
+                                                  type: string
+                                                values:
+                                                  items:
+                                                    type: string
+                                                  type: array
+                                              required:
+                                              - key
+                                              - operator
+                                              type: object
+                                            type: array
+                                          matchLabels:
+                                            additionalProperties:
+                                              type: string
+                                            type: object
+                                        type: object
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                      path:
+                                        type: string
+                                      signerName:
+                                        type: string
+                                      user:
+                                        format: int64
+                                        type: integer
+                                    required:
+                                    - path
+                                    type: object
+                                  configMap:
+                                    properties:
+                                      items:
+                                        items:
+                                          properties:
+                                            key:
+                                              type: string
+                                            mode:
+                                              format: int32
+                                              maximum: 2147483647.0
+                                              minimum: -2147483648.0
+                                              type: integer
+                                            path:
+                                              type: string
+                                            user:
+                                              format: int64
+                                              type: integer
+                                          required:
+                                          - key
+                                          - path
+                                          type: object
+                                        type: array
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                    required:
+                                    - name
+                                    type: object
+                                  downwardAPI:
+                                    properties:
+                                      items:
+                                        items:
+                                          properties:
+                                            fieldRef:
+                                              properties:
+                                                apiVersion:
+                                                  type: string
+                                                fieldPath:
+                                                  type: string
+                                              required:
+                                              - fieldPath
+                                              type: object
+                                            mode:
+                                              format: int32
+                                              maximum: 2147483647.0
+                                              minimum: -2147483648.0
+                                              type: integer
+                                            path:
+                                              type: string
+                                            resourceFieldRef:
+                                              properties:
+                                                containerName:
+                                                  type: string
+                                                divisor:
+                                                  nullable: true
+                                                  x-kubernetes-int-or-string: true
+                                                resource:
+                                                  type: string
+                                              required:
+                                              - resource
+                                              type: object
+                                            user:
+                                              format: int64
+                                              type: integer
+                                          required:
+                                          - path
+                                          type: object
+                                        type: array
+                                    type: object
+                                  podCertificate:
+                                    properties:
+                                      certificateChainPath:
+                                        type: string
+                                      credentialBundlePath:
+                                        type: string
+                                      keyPath:
+                                        type: string
+                                      keyType:
+                                        type: string
+                                      maxExpirationSeconds:
+                                        format: int32
+                                        maximum: 2147483647.0
+                                        minimum: -2147483648.0
+                                        type: integer
+                                      signerName:
+                                        type: string
+                                      user:
+                                        format: int64
+                                        type: integer
+                                      userAnnotations:
+                                        additionalProperties:
+                                          type: string
+                                        type: object
+                                    required:
+                                    - keyType
+                                    - signerName
+                                    type: object
+                                  secret:
+                                    properties:
+                                      items:
+                                        items:
+                                          properties:
+                                            key:
+                                              type: string
+                                            mode:
+                                              format: int32
+                                              maximum: 2147483647.0
+                                              minimum: -2147483648.0
+                                              type: integer
+                                            path:
+                                              type: string
+                                            user:
+                                              format: int64
+                                              type: integer
+                                          required:
+                                          - key
+                                          - path
+                                          type: object
+                                        type: array
+                                      name:
+                                        type: string
+                                      optional:
+                                        type: boolean
+                                    required:
+                                    - name
+                                    type: object
+                                  serviceAccountToken:
+                                    properties:
+                                      audience:
+                                        type: string
+                                      expirationSeconds:
+                                        format: int64
+                                        type: integer
+                                      path:
+                                        type: string
+                                      user:
+                                        format: int64
+                                        type: integer
+                                    required:
+                                    - path
+                                    type: object
+                                type: object
+                              type: array
+                          type: object
+                        quobyte:
+                          properties:
+                            group:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            registry:
+                              type: string
+                            tenant:
+                              type: string
+                            user:
+                              type: string
+                            volume:
+                              type: string
+                          required:
+                          - registry
+                          - volume
+                          type: object
+                        rbd:
+                          properties:
+                            fsType:
+                              type: string
+                            image:
+                              type: string
+                            keyring:
+                              type: string
+                            monitors:
+                              items:
+                                type: string
+                              type: array
+                            pool:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            user:
+                              type: string
+                          required:
+                          - image
+                          - monitors
+                          type: object
+                        scaleIO:
+                          properties:
+                            fsType:
+                              type: string
+                            gateway:
+                              type: string
+                            protectionDomain:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            sslEnabled:
+                              type: boolean
+                            storageMode:
+                              type: string
+                            storagePool:
+                              type: string
+                            system:
+                              type: string
+                            volumeName:
+                              type: string
+                          required:
+                          - gateway
+                          - secretRef
+                          - system
+                          type: object
+                        secret:
+                          properties:
+                            defaultMode:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                            defaultUser:
+                              format: int64
+                              type: integer
+                            items:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  mode:
+                                    format: int32
+                                    maximum: 2147483647.0
+                                    minimum: -2147483648.0
+                                    type: integer
+                                  path:
+                                    type: string
+                                  user:
+                                    format: int64
+                                    type: integer
+                                required:
+                                - key
+                                - path
+                                type: object
+                              type: array
+                            optional:
+                              type: boolean
+                            secretName:
+                              type: string
+                          type: object
+                        storageos:
+                          properties:
+                            fsType:
+                              type: string
+                            readOnly:
+                              type: boolean
+                            secretRef:
+                              properties:
+                                name:
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            volumeName:
+                              type: string
+                            volumeNamespace:
+                              type: string
+                          type: object
+                        vsphereVolume:
+                          properties:
+                            fsType:
+                              type: string
+                            storagePolicyID:
+                              type: string
+                            storagePolicyName:
+                              type: string
+                            volumePath:
+                              type: string
+                          required:
+                          - volumePath
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.pod.volumes has the name %s: use lowercase letters, digits and dashes''.format([self.filter(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                      rule: '!self.exists(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
+                    - messageExpression: '''spec.pod.volumes has the name %s: the operator uses this name; choose another''.format([self.filter(item, item.name.matches(''^(data$|kvorum-)''))[0].name])'
+                      rule: '!self.exists(item, item.name.matches(''^(data$|kvorum-)''))'
+                    - messageExpression: '''spec.pod.volumes has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
                 type: object
+                x-kubernetes-validations:
+                - messageExpression: '''spec.pod.initContainers mounts the unknown volume %s: add it to spec.pod.volumes''.format([self.initContainers.map(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))), item.volumeMounts.filter(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name)))[0].name)[0]])'
+                  rule: '!has(self.initContainers) || !self.initContainers.exists(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))))'
+                - messageExpression: '''spec.pod.sidecars mounts the unknown volume %s: add it to spec.pod.volumes''.format([self.sidecars.map(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))), item.volumeMounts.filter(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name)))[0].name)[0]])'
+                  rule: '!has(self.sidecars) || !self.sidecars.exists(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))))'
+                - messageExpression: '''spec.pod.sidecars and spec.pod.initContainers both use the name %s: rename one''.format([self.sidecars.filter(item, has(self.initContainers) && self.initContainers.exists(other, other.name == item.name))[0].name])'
+                  rule: '!has(self.sidecars) || !self.sidecars.exists(item, has(self.initContainers) && self.initContainers.exists(other, other.name == item.name))'
+                - messageExpression: '''spec.pod.volumeMounts mounts the unknown volume %s: add it to spec.pod.volumes''.format([self.volumeMounts.filter(item, item.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == item.name)))[0].name])'
+                  rule: '!has(self.volumeMounts) || !self.volumeMounts.exists(item, item.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == item.name)))'
               recovery:
                 default:
                   detectionWindowSeconds: 10
@@ -1222,6 +4725,83 @@ spec:
                 maximum: 9.0
                 minimum: 1.0
                 type: integer
+              service:
+                description: Settings for the client Service, `NAME-client`.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Extra annotations of the Service. Changing it does not restart Pods.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.service.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''spec.service.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                      rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                  externalTrafficPolicy:
+                    description: For `NodePort` and `LoadBalancer`. `Local` preserves client addresses. Defaults to `Cluster`. Changing it does not restart Pods.
+                    enum:
+                    - Cluster
+                    - Local
+                    - null
+                    nullable: true
+                    type: string
+                  labels:
+                    additionalProperties:
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
+                      type: string
+                    description: Extra labels of the Service. The operator's labels take precedence. Changing it does not restart Pods.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.service.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''spec.service.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                      rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                  loadBalancerClass:
+                    description: Load balancer implementation. Kubernetes accepts a change only together with `type`. Changing it does not restart Pods.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: CIDR ranges that may use the load balancer. Defaults to all. Changing it does not restart Pods.
+                    items:
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.service.loadBalancerSourceRanges has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item, !isCIDR(item))[0]])'
+                      rule: '!self.exists(item, !isCIDR(item))'
+                  nodePort:
+                    description: Port on each node, for `NodePort` and `LoadBalancer`. Defaults to a free one. Changing it does not restart Pods.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  type:
+                    default: ClusterIP
+                    description: Type of the Service. Defaults to `ClusterIP`. Changing it does not restart Pods.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - messageExpression: '''spec.service.nodePort is set, but the type is %s: remove it or use NodePort or LoadBalancer''.format([self.type])'
+                  rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+                - messageExpression: '''spec.service.externalTrafficPolicy is set, but the type is %s: remove it or use NodePort or LoadBalancer''.format([self.type])'
+                  rule: '!has(self.externalTrafficPolicy) || self.type != ''ClusterIP'''
+                - messageExpression: '''spec.service.loadBalancerClass is set, but the type is %s: remove it or use LoadBalancer''.format([self.type])'
+                  rule: '!has(self.loadBalancerClass) || self.type == ''LoadBalancer'''
+                - messageExpression: '''spec.service.loadBalancerSourceRanges is set, but the type is %s: remove it or use LoadBalancer''.format([self.type])'
+                  rule: '!has(self.loadBalancerSourceRanges) || self.type == ''LoadBalancer'''
               snapshotCount:
                 default: 10000
                 description: Number of applied entries after which a member takes a snapshot and truncates its Raft log. Lower values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling update.
@@ -1239,12 +4819,45 @@ spec:
                   size: 5Gi
                 description: Persistent storage. Each member has one PVC.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Extra annotations of the members' PVCs. Changing it does not restart Pods.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.storage.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''spec.storage.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                      rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   className:
                     description: StorageClass of the PVCs. Defaults to the Kubernetes default class. Setting another class replaces the members one at a time, instead of a rolling update. Unsetting it affects only new members.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
+                  labels:
+                    additionalProperties:
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
+                      type: string
+                    description: Extra labels of the members' PVCs. The operator's labels take precedence. Changing it does not restart Pods.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.storage.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''spec.storage.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                      rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
+                  quota:
+                    description: 'Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value derived from `size`: 2Gi for 5Gi. Changing it triggers a rolling update.'
+                    maxLength: 20
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.storage.quota is '' + self + '': must be a quantity of at least 1Mi, such as 2Gi'''
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
                   retention:
                     default:
                       onDelete: Retain
@@ -1294,6 +4907,9 @@ spec:
                       optionalOldSelf: true
                       rule: quantity(self).compareTo(quantity('64Mi')) >= 0 || (oldSelf.hasValue() && self == oldSelf.value())
                 type: object
+                x-kubernetes-validations:
+                - messageExpression: '''spec.storage.quota is %s: must be at most half of spec.storage.size (%s), because a volume also holds a snapshot''.format([self.quota, self.size])'
+                  rule: '!has(self.quota) || !isQuantity(self.quota) || quantity(self.quota).add(quantity(self.quota)).compareTo(quantity(self.size)) <= 0'
               timing:
                 default:
                   electionTimeoutMs: 1000
@@ -1328,6 +4944,165 @@ spec:
                   messageExpression: '''spec.timing.electionTimeoutMs is %d: must be at least five times spec.timing.heartbeatIntervalMs, which is %d, so %d or more''.format([self.electionTimeoutMs, self.heartbeatIntervalMs, 5 * self.heartbeatIntervalMs])'
                   reason: FieldValueInvalid
                   rule: self.electionTimeoutMs >= 5 * self.heartbeatIntervalMs
+              tls:
+                description: 'TLS for peers and clients. `tls: {}` enables it with certificates from the operator''s own CAs. Disabled by default. Adding or removing it triggers a rolling update, in which each member restarts twice.'
+                nullable: true
+                properties:
+                  allowPlaintextClients:
+                    default: false
+                    description: Also accepts unencrypted clients on the client port, while you move applications to TLS. Defaults to false. Changing it triggers a rolling update.
+                    type: boolean
+                  caGeneration:
+                    default: 0
+                    description: Increase this number to rotate the operator's CAs now. Defaults to 0. Changing it does not restart Pods.
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    type: integer
+                  caValidityDays:
+                    default: 3650
+                    description: Lifetime of the operator's CAs, in days. They are rotated when a third of it remains. Defaults to 3650. Changing it does not restart Pods.
+                    format: int32
+                    maximum: 36500.0
+                    minimum: 3.0
+                    type: integer
+                  certManager:
+                    description: Requests the certificates from cert-manager. Changing it does not restart Pods.
+                    nullable: true
+                    properties:
+                      issuerRef:
+                        description: Issuer of the server and client certificates. Changing it does not restart Pods.
+                        properties:
+                          group:
+                            description: API group of the issuer. Defaults to `cert-manager.io`. Changing it does not restart Pods.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          kind:
+                            description: '`Issuer` (default), `ClusterIssuer` or the kind of an external issuer. Changing it does not restart Pods.'
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          name:
+                            description: Name of the issuer. Changing it does not restart Pods.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      peerIssuerRef:
+                        description: Issuer of the peer certificate. Defaults to `issuerRef`. Changing it does not restart Pods.
+                        nullable: true
+                        properties:
+                          group:
+                            description: API group of the issuer. Defaults to `cert-manager.io`. Changing it does not restart Pods.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          kind:
+                            description: '`Issuer` (default), `ClusterIssuer` or the kind of an external issuer. Changing it does not restart Pods.'
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          name:
+                            description: Name of the issuer. Changing it does not restart Pods.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                    required:
+                    - issuerRef
+                    type: object
+                  certificateValidityDays:
+                    default: 365
+                    description: Lifetime of certificates from the operator or cert-manager, in days. They are renewed after two thirds of it. Defaults to 365. Changing it does not restart Pods.
+                    format: int32
+                    maximum: 3650.0
+                    minimum: 1.0
+                    type: integer
+                  dnsNames:
+                    description: Additional DNS names for the server certificate, such as that of a load balancer. Changing it does not restart Pods.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.tls.dnsNames contains %s: must be a lowercase DNS name, such as db.example.com''.format([self.filter(name, !name.matches(''^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$''))[0]])'
+                      rule: self.all(name, name.matches('^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$'))
+                  ipAddresses:
+                    description: Additional IP addresses for the server certificate. Changing it does not restart Pods.
+                    items:
+                      maxLength: 45
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.tls.ipAddresses contains %s: must be an IP address, such as 192.0.2.1''.format([self.filter(address, !isIP(address))[0]])'
+                      rule: self.all(address, isIP(address))
+                  peerDnsNames:
+                    description: Additional DNS names for the peer certificate. Set it if your SRV records have targets that are not directly under `spec.bootstrap.srv.domain`. Changing it does not restart Pods.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.tls.peerDnsNames contains %s: must be a lowercase DNS name, such as db.example.com''.format([self.filter(name, !name.matches(''^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$''))[0]])'
+                      rule: self.all(name, name.matches('^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$'))
+                  requireClientCertificate:
+                    default: true
+                    description: Requires TLS clients to present a certificate. Its common name is the user name if authentication is enabled. Defaults to true. Changing it triggers a rolling update.
+                    type: boolean
+                  rotationGraceSeconds:
+                    default: 86400
+                    description: Time that applications get to reload the client Secret during a CA rotation, in seconds. Defaults to 86400. Changing it does not restart Pods.
+                    format: int32
+                    maximum: 31536000.0
+                    minimum: 0.0
+                    type: integer
+                  secrets:
+                    description: Takes the certificates from Secrets that you provide and renew. Changing it does not restart Pods.
+                    nullable: true
+                    properties:
+                      clientSecretName:
+                        description: Client certificate for the operator and applications. Its common name must not be `root`. Members accept all clients from its `ca.crt`. Changing it does not restart Pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      peerSecretName:
+                        description: Certificate for `*.NAME-members.NAMESPACE.svc`, for server and client use. Changing it does not restart Pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      serverSecretName:
+                        description: Server certificate for `NAME-client.NAMESPACE.svc` and `*.NAME-members.NAMESPACE.svc`. Changing it does not restart Pods.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - clientSecretName
+                    - peerSecretName
+                    - serverSecretName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: 'spec.tls sets both certManager and secrets: remove one of them'
+                  reason: FieldValueInvalid
+                  rule: '!(has(self.certManager) && has(self.secrets))'
+                - messageExpression: '''spec.tls.caValidityDays is %d: must be at least three times spec.tls.certificateValidityDays, so %d or more''.format([self.caValidityDays, 3 * self.certificateValidityDays])'
+                  reason: FieldValueInvalid
+                  rule: has(self.certManager) || has(self.secrets) || self.caValidityDays >= 3 * self.certificateValidityDays
             type: object
           status:
             default:
@@ -1335,6 +5110,63 @@ spec:
             description: Most recently observed state of the cluster. Only the operator writes it.
             nullable: true
             properties:
+              auth:
+                description: Users and roles that the operator manages, and their Secrets.
+                nullable: true
+                properties:
+                  enabled:
+                    description: Whether the cluster enforced authentication when it was last checked.
+                    type: boolean
+                  roles:
+                    description: Managed roles. A role that is removed from the spec stays listed until it is deleted.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 1024
+                    type: array
+                  rootPasswordSecretRef:
+                    description: Location of the root password.
+                    properties:
+                      key:
+                        default: password
+                        description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''spec.auth refers to the Secret %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                      rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+                  users:
+                    description: Managed users. A user that is removed from the spec stays listed until it is deleted.
+                    items:
+                      description: A managed user.
+                      properties:
+                        name:
+                          description: Name of the user.
+                          maxLength: 63
+                          type: string
+                        secretName:
+                          description: Secret with the user's password or certificate. Unset if you issue the certificate yourself.
+                          maxLength: 253
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 1024
+                    type: array
+                required:
+                - enabled
+                - rootPasswordSecretRef
+                type: object
               clusterId:
                 description: Cluster ID in hexadecimal. Set when bootstrap completes and never changed.
                 maxLength: 16
@@ -1371,7 +5203,7 @@ spec:
                       - Unknown
                       type: string
                     type:
-                      description: '`Ready` (healthy and matching the spec), `Available` (a quorum is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator did not create), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature level). Later releases may add types.'
+                      description: '`Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced), `Available` (a quorum is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator did not create), `QuotaPressure` (near the space quota), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network), `TLSReady` (TLS is enforced with valid certificates), `DataImported` (the restore or migration has completed), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature level). Later releases may add types.'
                       maxLength: 316
                       minLength: 1
                       type: string
@@ -1387,6 +5219,18 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              credentialsSecret:
+                description: Secret with the service credentials of the operator and of backups. Set if the cluster has `tls` or `auth`, or was restored or migrated. Delete the Secret to rotate them.
+                maxLength: 253
+                nullable: true
+                type: string
+              endpoints:
+                description: 'URLs for clients: that of the client Service, or those of the voters without Kubernetes.'
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 64
+                type: array
               epoch:
                 description: 'Recovery epoch: the number of recoveries and the ID of the last plan. Absent if there was none.'
                 maxLength: 64
@@ -1579,6 +5423,118 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              migration:
+                description: Progress of `spec.bootstrap.migrate`.
+                nullable: true
+                properties:
+                  completionTime:
+                    description: When the operator first saw the import completed.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  lagRevisions:
+                    description: Number of source revisions that are not imported yet. Absent while it is unknown.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  lastFailure:
+                    description: Why the last attempt failed. Cleared on success and when the source changes.
+                    nullable: true
+                    properties:
+                      message:
+                        description: Human-readable explanation.
+                        maxLength: 1024
+                        type: string
+                      reason:
+                        description: Machine-readable reason in CamelCase.
+                        maxLength: 1024
+                        type: string
+                    required:
+                    - message
+                    - reason
+                    type: object
+                  lastPromotion:
+                    description: The most recent promotion request.
+                    nullable: true
+                    properties:
+                      message:
+                        description: Human-readable explanation.
+                        maxLength: 1024
+                        type: string
+                      result:
+                        description: After `Refused` or `Interrupted`, the cluster stays read-only until you make a new request.
+                        enum:
+                        - Running
+                        - Succeeded
+                        - Refused
+                        - Interrupted
+                        type: string
+                      token:
+                        description: Token of the request.
+                        maxLength: 64
+                        type: string
+                    required:
+                    - message
+                    - result
+                    - token
+                    type: object
+                  phase:
+                    description: Current stage. `Failed` is retried. Only a migration uses `Following` and `Promoting`.
+                    enum:
+                    - Pending
+                    - Loading
+                    - Following
+                    - Promoting
+                    - Failed
+                    - Completed
+                    type: string
+                  progressTime:
+                    description: When the revisions and the lag last changed. They are updated at most every 5 seconds.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  promotionToken:
+                    description: Single-use value for `spec.bootstrap.migrate.promotionToken`. Set once the cluster follows the source.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  retries:
+                    default: 0
+                    description: Number of consecutive retries with the current source.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  revision:
+                    description: Last imported revision, before any bump.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  source:
+                    description: Source of the latest attempt. Absent if the volumes already held the data.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  sourceEndpoints:
+                    description: Endpoints that the data comes from. Replacing all of them in the spec restarts the migration.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 16
+                    type: array
+                  sourceRevision:
+                    description: Latest revision of the source. Absent while it is unknown.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  startTime:
+                    description: When the first attempt started.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - phase
+                type: object
               nextOrdinal:
                 default: 0
                 description: Ordinal of the next new member. Member names are never reused.
@@ -1684,6 +5640,8 @@ spec:
                 - Paused
                 - Hibernated
                 - Deleting
+                - Restoring
+                - Migrating
                 - null
                 nullable: true
                 type: string
@@ -2022,11 +5980,94 @@ spec:
                 maximum: 2147483647.0
                 minimum: -2147483648.0
                 type: integer
+              restore:
+                description: Progress of `spec.bootstrap.restore`.
+                nullable: true
+                properties:
+                  completionTime:
+                    description: When the operator first saw the import completed.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  lastFailure:
+                    description: Why the last attempt failed. Cleared on success and when the source changes.
+                    nullable: true
+                    properties:
+                      message:
+                        description: Human-readable explanation.
+                        maxLength: 1024
+                        type: string
+                      reason:
+                        description: Machine-readable reason in CamelCase.
+                        maxLength: 1024
+                        type: string
+                    required:
+                    - message
+                    - reason
+                    type: object
+                  phase:
+                    description: Current stage. `Failed` is retried. Only a migration uses `Following` and `Promoting`.
+                    enum:
+                    - Pending
+                    - Loading
+                    - Following
+                    - Promoting
+                    - Failed
+                    - Completed
+                    type: string
+                  retries:
+                    default: 0
+                    description: Number of consecutive retries with the current source.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  revision:
+                    description: Last imported revision, before any bump.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  source:
+                    description: Source of the latest attempt. Absent if the volumes already held the data.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  startTime:
+                    description: When the first attempt started.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - phase
+                type: object
               selector:
                 description: Label selector of the member Pods.
                 maxLength: 512
                 nullable: true
                 type: string
+              storage:
+                description: Data size and space quota of the fullest member. Updated when the size has changed by 1% of the quota; the metrics have exact values.
+                nullable: true
+                properties:
+                  quotaBytes:
+                    description: Space quota, in bytes.
+                    format: int64
+                    type: integer
+                  usedBytes:
+                    description: Size of the keys and their history, in bytes.
+                    format: int64
+                    type: integer
+                  usedPercent:
+                    description: Percentage of the quota in use, rounded down.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                required:
+                - quotaBytes
+                - usedBytes
+                - usedPercent
+                type: object
               timing:
                 description: Raft timing chosen in `Auto` mode. Absent while the values in the spec apply.
                 nullable: true
@@ -2052,6 +6093,40 @@ spec:
                 - electionTimeoutMs
                 - heartbeatIntervalMs
                 type: object
+              tls:
+                description: The client Secret and the certificates in use. Absent without TLS.
+                nullable: true
+                properties:
+                  certificates:
+                    description: The certificates in use.
+                    items:
+                      description: A certificate in use.
+                      properties:
+                        caNotAfter:
+                          description: When its CA expires.
+                          format: date-time
+                          type: string
+                        name:
+                          description: '`peer`, `server` or `client`.'
+                          maxLength: 63
+                          type: string
+                        notAfter:
+                          description: When the certificate expires.
+                          format: date-time
+                          type: string
+                      required:
+                      - caNotAfter
+                      - name
+                      - notAfter
+                      type: object
+                    maxItems: 8
+                    type: array
+                  clientSecretName:
+                    description: Secret with `ca.crt`, `tls.crt` and `tls.key` for applications to mount.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                type: object
               version:
                 description: etcd API version that the members report. Absent while they differ.
                 maxLength: 64
@@ -2064,6 +6139,12 @@ spec:
         title: KvorumCluster
         type: object
         x-kubernetes-validations:
+        - message: 'spec.featureLevel is 0: a restore or migration needs level 1; remove the field'
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.featureLevel) || self.spec.featureLevel > 0 || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migrate))'
+        - messageExpression: '''spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user, user.authentication != ''Password'')[0].name])'
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == ''Password'')'
         - messageExpression: '''metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it''.format([self.metadata.name, self.metadata.name.size()])'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40
