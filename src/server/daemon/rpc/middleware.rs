@@ -1,5 +1,6 @@
 //! Adds what tonic's generated servers lack: the content type check, deadlines, metrics and grpc-go's errors.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,9 +23,12 @@ use super::{encoding, protocol, status};
 
 type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
 
+/// The gRPC methods by path.
+pub(crate) type MethodTable = HashMap<String, Arc<Method>>;
+
 /// Builds a router with one route per gRPC method.
 pub(super) struct Routes {
-    pub(super) router: Router,
+    pub(super) methods: MethodTable,
     pub(super) metrics: Metrics,
     /// The size limit for a client's message.
     pub(super) message_bytes_max: usize,
@@ -41,16 +45,18 @@ impl Routes {
         let meter = Arc::new(Meter::new(&self.metrics, kind, service, method));
         let server = Box::new(move |request| server.clone().call(request));
         let uploads = self.uploads.clone().filter(|_| matches!(method, "Put" | "Txn"));
-        self.route(&format!("/{service}/{method}"), Arc::new(Method { kind, meter, uploads, server }));
+        self.methods
+            .insert(format!("/{service}/{method}"), Arc::new(Method { kind, meter, uploads, server }));
     }
 
-    fn route(&mut self, path: &str, method: Arc<Method>) {
-        let service = tower::service_fn(move |request| method.clone().serve(request));
-        self.router = std::mem::take(&mut self.router).route_service(path, service);
+    pub(super) fn router(&self) -> Router {
+        self.methods.clone().into_iter().fold(Router::new(), |router, (path, method)| {
+            router.route_service(&path, tower::service_fn(move |request| method.clone().serve(request)))
+        })
     }
 }
 
-struct Method {
+pub(crate) struct Method {
     kind: RpcKind,
     meter: Arc<Meter>,
     uploads: Option<Arc<Uploads>>,
@@ -58,7 +64,10 @@ struct Method {
 }
 
 impl Method {
-    async fn serve(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Infallible> {
         if !protocol::is_grpc(&request) {
             return Ok(protocol::reject(&request));
         }

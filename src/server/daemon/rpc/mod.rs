@@ -68,6 +68,7 @@ use self::health::Health;
 use self::kv::Kv;
 use self::lease::Lease;
 use self::maintenance::Maintenance;
+pub(crate) use self::middleware::MethodTable;
 use self::middleware::Routes;
 use self::quota::Quota;
 pub(crate) use self::reads::FRAME_BYTES;
@@ -107,6 +108,7 @@ pub struct Services {
 #[doc(hidden)]
 pub struct Routers {
     pub grpc: Router,
+    pub(crate) methods: MethodTable,
     /// Empty if the gateway is disabled.
     pub gateway: Router,
 }
@@ -145,7 +147,7 @@ impl Limits {
 impl Services {
     /// Returns the routes of all services. Must be called within the runtime that will serve them.
     pub fn routes(self) -> Router {
-        let Routers { grpc, gateway } = self.routers();
+        let Routers { grpc, gateway, .. } = self.routers();
         grpc.merge(gateway)
     }
 
@@ -155,13 +157,13 @@ impl Services {
         let message_bytes_max = self.limits.message_bytes_max();
         let uploads = self.limits.memory_bytes.map(|bytes| Arc::new(Uploads::new(bytes, message_bytes_max)));
         let mut routes =
-            Routes { router: Router::new(), metrics: self.metrics.clone(), message_bytes_max, uploads };
+            Routes { methods: MethodTable::new(), metrics: self.metrics.clone(), message_bytes_max, uploads };
         let dispatcher = self.start_dispatcher();
         self.register_data_services(&mut routes, &dispatcher);
         self.register_admin_services(&mut routes, &dispatcher);
-        let grpc = routes.router.route("/{service}/{method}", any(unknown));
+        let grpc = routes.router().route("/{service}/{method}", any(unknown));
         let gateway = if self.gateway { self.gateway_routes(grpc.clone()) } else { Router::new() };
-        Routers { grpc, gateway }
+        Routers { grpc, methods: routes.methods, gateway }
     }
 
     fn start_dispatcher(&self) -> Dispatcher {

@@ -181,13 +181,13 @@ impl Ports {
         let http = health::routes(self.facts.clone(), metrics.clone()).merge(self.state_routes.clone());
         let clock = Arc::clone(&member.clock);
         let access = rpc::Access::new(config.auth.clone(), member.raft.clone(), member.state.clone(), clock);
-        let rpc::Routers { grpc, gateway } = services(config, identity, member, metrics).routers();
+        let rpc::Routers { grpc, methods, gateway } = services(config, identity, member, metrics).routers();
         // The gateway's calls are authorized by the gRPC handlers.
         let http = guarded(access.guard_http(http).merge(gateway), guard);
         if config.listen.client_http.is_empty() {
-            self.client.replace(grpc.merge(http), Versions::Any);
+            self.client.serve_grpc(grpc.merge(http), methods);
         } else {
-            self.client.replace(grpc, Versions::Any);
+            self.client.serve_grpc(grpc, methods);
             self.client_http.replace(http, Versions::Any);
         }
         let peer = self.founding_routes.clone().merge(corruption::peer_routes(member.checker.clone()));

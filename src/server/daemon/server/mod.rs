@@ -13,6 +13,7 @@
 //! ```
 
 mod api_threads;
+mod coalesce;
 mod compactor;
 pub mod config;
 mod connection;

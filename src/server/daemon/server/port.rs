@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -17,12 +18,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::coalesce;
 use super::config::Keepalive;
 use super::connection::Connection;
 use super::handshake::Handshakes;
 use super::header_trace;
 use super::socket::Listener;
 use super::unread_body::drain_on_drop;
+use crate::rpc::MethodTable;
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
 /// opens thousands of watches on one stream sends many (h2 0.4.16 and later).
@@ -58,17 +61,30 @@ pub(super) struct Stage(Arc<ArcSwap<Current>>);
 
 struct Current {
     routes: Router,
+    /// Checked before `routes`.
+    methods: Arc<MethodTable>,
     versions: Versions,
     over: CancellationToken,
 }
 
 impl Stage {
     pub(super) fn new(routes: Router, versions: Versions) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(Current { routes, versions, over: CancellationToken::new() })))
+        let current = Current { routes, methods: Arc::default(), versions, over: CancellationToken::new() };
+        Self(Arc::new(ArcSwap::from_pointee(current)))
     }
 
     pub(super) fn replace(&self, routes: Router, versions: Versions) {
-        self.0.swap(Arc::new(Current { routes, versions, over: CancellationToken::new() })).over.cancel();
+        self.swap(routes, Arc::default(), versions);
+    }
+
+    /// Like [`Stage::replace`], but calls the gRPC methods without the cost of the router.
+    pub(super) fn serve_grpc(&self, routes: Router, methods: MethodTable) {
+        self.swap(routes, Arc::new(methods), Versions::Any);
+    }
+
+    fn swap(&self, routes: Router, methods: Arc<MethodTable>, versions: Versions) {
+        let next = Current { routes, methods, versions, over: CancellationToken::new() };
+        self.0.swap(Arc::new(next)).over.cancel();
     }
 
     /// Keeps the routes, but accepts only HTTP/1 from now on.
@@ -159,6 +175,7 @@ pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermi
     let is_tls = stream.is_tls();
     let identity = stream.peer_names().map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
+    let methods = current.methods.clone();
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         header_trace::trace(&request);
         if is_tls {
@@ -167,23 +184,28 @@ pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermi
         if let Some(identity) = &identity {
             request.extensions_mut().insert(identity.clone());
         }
-        routes.call(drain_on_drop(request))
+        let request = drain_on_drop(request);
+        match methods.get(request.uri().path()) {
+            Some(method) => Box::pin(method.clone().serve(request)).left_future(),
+            None => Box::pin(routes.call(request)).right_future(),
+        }
     });
-    let io = TokioIo::new(Connection::new(stream, permit, http.header_timeout));
+    let (stream, output) = coalesce::wrap(Connection::new(stream, permit, http.header_timeout));
+    let io = TokioIo::new(stream);
     let ended = match current.versions {
         // `serve_connection_with_upgrades` would ignore `http1_only`.
         Versions::Http1Only => {
             let builder = builder(http).http1_only();
             let connection = pin!(builder.serve_connection(io, service));
-            drive(connection, &current.over, |connection| connection.graceful_shutdown()).await
+            drive(connection, output, &current.over, |connection| connection.graceful_shutdown()).await
         }
         Versions::Any => {
             let builder = builder(http);
             let connection = pin!(builder.serve_connection_with_upgrades(io, service));
-            drive(connection, &current.over, |connection| connection.graceful_shutdown()).await
+            drive(connection, output, &current.over, |connection| connection.graceful_shutdown()).await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = ended.unwrap_or_else(|error| Err(error.into())) {
         tracing::debug!(%error, "connection ended");
     }
 }
@@ -191,14 +213,15 @@ pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermi
 /// Polls `connection` to its end, and calls `shut_down` when `over` is cancelled.
 async fn drive<C: Future>(
     mut connection: Pin<&mut C>,
+    output: coalesce::Output<Connection>,
     over: &CancellationToken,
     shut_down: fn(Pin<&mut C>),
-) -> C::Output {
+) -> std::io::Result<C::Output> {
     tokio::select! {
-        ended = connection.as_mut() => return ended,
+        ended = output.drive(connection.as_mut()) => return ended,
         () = over.cancelled() => shut_down(connection.as_mut()),
     }
-    connection.await
+    output.drive(connection).await
 }
 
 fn builder(http: Http) -> Builder<TokioExecutor> {
