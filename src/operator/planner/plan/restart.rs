@@ -344,13 +344,17 @@ pub(super) fn check_health(validated: &Validated, roster: &Roster<'_>) -> Plan {
     }
 }
 
-/// A member that is on its way is the end of something; one that runs for a while and says that
-/// it is not well is a fault. Told from the last status, for display only.
+/// Returns the operation that explains why `members` are unhealthy, or `None` for a fault. For display only.
 fn under_way(roster: &Roster<'_>, members: &[MemberName]) -> Option<OperationKind> {
     let observed = roster.observed;
-    let lately = |began: &Time| observed.now.duration_since(began.0) < COMES_UP_WITHIN;
-    let last = observed.status.operation.as_ref();
-    let last = last.filter(|last| last.started_at.as_ref().is_some_and(lately)).map(|last| last.kind);
+    let is_recent = |time| observed.now.duration_since(time) < COMES_UP_WITHIN;
+    // The last member of a long rolling update gets as much time as the first.
+    let is_new =
+        |name| observed.processes.get(name).and_then(|process| process.created).is_some_and(is_recent);
+    let last = observed.status.operation.as_ref().filter(|last| {
+        last.started_at.as_ref().is_some_and(|Time(time)| is_recent(*time)) || members.iter().all(is_new)
+    });
+    let last = last.map(|last| last.kind);
     if let Some(kind @ (OperationKind::Roll | OperationKind::Restore)) = last {
         return Some(kind);
     }

@@ -161,6 +161,18 @@ fn one_member_away_degrades_and_does_not_interrupt() {
     assert_eq!(report.status.ready_members.as_deref(), Some("2/3"));
 }
 
+#[test]
+fn the_last_member_of_a_long_rolling_update_has_time_to_start() {
+    for (age, expected) in [(5, ConditionReason::Rolling), (60, ConditionReason::MemberUnhealthy)] {
+        let mut observed = look(&[2]);
+        let ago = |seconds| observed.now - jiff::SignedDuration::from_secs(seconds);
+        let operation = serde_json::json!({ "kind": "Roll", "step": "", "reason": "", "startedAt": ago(300).to_string() });
+        observed.status.operation = serde_json::from_value(operation).unwrap();
+        observed.processes.values_mut().last().unwrap().created = Some(ago(age));
+        holds(&told_of(&observed), ConditionType::Ready, ConditionStatus::False, expected);
+    }
+}
+
 /// DNS records may have given the first members other URLs than the platform does.
 #[test]
 fn members_are_ours_by_their_identities_too() {

@@ -84,14 +84,20 @@ fn transition(observed: &Observed) -> Option<(ConditionReason, String)> {
     if observed.spec.tls.is_none() {
         return Some((ConditionReason::DisablingTLS, "spec.tls is not set; turning TLS off".to_owned()));
     }
-    let message = match staged(observed).mode {
-        _ if modes(observed).all(|mode| mode == TlsMode::Strict) => return None,
+    let wanted = staged(observed);
+    let message = match wanted.mode {
+        TlsMode::Strict if observed.processes.values().all(|process| process.settings.tls() == wanted) => {
+            return None;
+        }
+        _ if modes(observed).all(|mode| mode == TlsMode::Strict) => {
+            "restarting members with the new spec.tls"
+        }
         TlsMode::Off if cluster_level(observed).is_some_and(|level| level < FEATURE_LEVEL) => {
             "spec.tls needs feature level 1; upgrade all members to Kvorum 0.2 and unset spec.featureLevel"
         }
         TlsMode::Off => "waiting for a running cluster with quorum and no unmanaged members",
         TlsMode::Permissive => "step 1 of 2: enabling TLS alongside plaintext",
-        TlsMode::Strict => "step 2 of 2: disabling plaintext",
+        TlsMode::Strict => "step 2 of 2: requiring TLS between members",
     };
     Some((ConditionReason::EnablingTLS, message.to_owned()))
 }

@@ -181,3 +181,18 @@ fn invalid_specs_name_the_field() {
         assert!(invalid.to_string().contains(error), "{invalid}");
     }
 }
+
+#[test]
+fn tls_is_not_ready_while_a_member_still_accepts_plaintext_clients() {
+    let mut world = cluster(3, true);
+    world.spec.tls = Some(TlsSpec { allow_plaintext_clients: true, ..TlsSpec::default() });
+    assert_converges(&mut world, true);
+    set_tls(&mut world, true);
+    let reason = |world: &World| {
+        world.status.conditions.iter().find(|found| found.kind == ConditionType::TLSReady).unwrap().reason
+    };
+    run(&mut world, 1);
+    assert_eq!(reason(&world), ConditionReason::EnablingTLS);
+    assert_converges(&mut world, true);
+    assert_eq!(reason(&world), ConditionReason::CertificatesValid);
+}
