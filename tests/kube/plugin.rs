@@ -111,6 +111,7 @@ fn back_up_and_restore(plugin: &Plugin) -> Result<()> {
     plugin.fails("backup ops", "has no KvorumBackupSchedule")?;
     plugin.prints("backup ops --name=first --pvc=saved/ops --timeout=3m", "verified: revision 2")?;
     plugin.prints("status ops", "(first)")?;
+    plugin.prints("backup ops --pvc=saved --dry-run", "generateName: ops-")?;
     bench.apply_dry(&plugin.run("restore copy --backup=first --dry-run")?)?;
     plugin.prints("restore copy --backup=first --replicas=1 --timeout=3m", "https://copy-client")?;
     plugin.prints("ctl copy -- get key", CONFIDENTIAL)?;

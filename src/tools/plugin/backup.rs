@@ -15,7 +15,7 @@ use crate::session::{Namespaced, Progress, Session, only};
 pub(crate) struct Args {
     #[command(flatten)]
     target: Target,
-    /// Name of the KvorumBackup. Defaults to the cluster's name and the time
+    /// Name of the KvorumBackup. Defaults to the cluster's name with a random suffix
     #[arg(long)]
     name: Option<String>,
     /// Use this schedule's store. Defaults to the cluster's only schedule
@@ -101,10 +101,10 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
             KvorumBackupSpec { schedule_name: None, retention: None, ..schedule.spec.backup_spec() }
         }
     };
-    let name = args
-        .name
-        .unwrap_or_else(|| format!("{cluster}-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S")));
-    args.create.run(session, KvorumBackup::new(&name, spec), progress).await
+    let mut backup = KvorumBackup::new("", spec);
+    backup.metadata.generate_name = args.name.is_none().then(|| format!("{cluster}-"));
+    backup.metadata.name = args.name;
+    args.create.run(session, backup, progress).await
 }
 
 pub(crate) async fn schedules_of(session: &Session, cluster: &str) -> Result<Vec<KvorumBackupSchedule>> {
@@ -136,9 +136,10 @@ fn progress(backup: &KvorumBackup) -> Result<Progress> {
     match status.phase {
         Some(BackupPhase::Failed) => bail!("backup {name} failed: {message}"),
         Some(BackupPhase::Succeeded) => Ok(Progress::Done(format!(
-            "Backup {name} is verified: revision {}, {}.",
+            "Backup {name} is verified: revision {}, {}, stored as {}.",
             status.revision.unwrap_or_default(),
-            output::bytes(status.size_bytes.unwrap_or_default())
+            output::bytes(status.size_bytes.unwrap_or_default()),
+            status.backup_id.unwrap_or_default()
         ))),
         _ => Ok(Progress::Running(message)),
     }

@@ -14,7 +14,7 @@ use crate::{backup, ctl, logs, members, promote, recover, report, restore, statu
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub command: Command,
-    /// Print the result as JSON or YAML
+    /// Output format
     #[arg(short, long, global = true, value_name = "FORMAT", display_order = 100)]
     pub output: Option<Format>,
     #[command(flatten)]

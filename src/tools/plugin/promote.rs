@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::cli::Wait;
 use crate::output;
-use crate::session::{Progress, Session, condition, require_active, status_of};
+use crate::session::{Progress, Session, condition, is_true, require_active, status_of};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -36,9 +36,9 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         .promotion_token
         .with_context(|| format!("{name} cannot be promoted now: {}", state(&cluster)))?;
     if !args.yes {
-        let source = migration.source_endpoints.join(", ");
+        let source = migration.source_endpoints.join("\n  ");
         output::note(format!(
-            "Stop all writers of {source} first.\nAfter promotion, {name} no longer copies their writes."
+            "First stop all writers of:\n  {source}\nAfter promotion, {name} no longer copies their writes."
         ));
         output::confirm(name, "--yes")?;
     }
@@ -54,6 +54,10 @@ fn progress(cluster: &KvorumCluster, token: &str) -> Result<Progress> {
     let (name, status) = (cluster.name_any(), status_of(cluster));
     let migration = status.migration.unwrap_or_default();
     if migration.import.phase == ImportPhase::Completed {
+        if cluster.spec.auth.is_some() && !is_true(cluster, ConditionType::AuthReady) {
+            let cause = condition(cluster, ConditionType::AuthReady).map_or("", |found| &found.message);
+            return Ok(Progress::Running(format!("Promoted, but spec.auth is not applied yet: {cause}")));
+        }
         return Ok(Progress::Done(format!(
             "Promoted {name}. Point your clients to {}.",
             status.endpoints.join(", ")
@@ -76,6 +80,15 @@ fn progress(cluster: &KvorumCluster, token: &str) -> Result<Progress> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_are_not_sent_to_the_cluster_before_auth_applies() {
+        let mut cluster = crate::fixture::cluster();
+        cluster.status.as_mut().unwrap().migration = serde_yaml::from_str("phase: Completed").unwrap();
+        assert!(matches!(progress(&cluster, "a"), Ok(Progress::Done(_))));
+        cluster.spec.auth = serde_yaml::from_str("{}").unwrap();
+        assert!(matches!(progress(&cluster, "a"), Ok(Progress::Running(_))));
+    }
 
     #[test]
     fn only_the_verdict_for_this_request_counts() {

@@ -10,7 +10,7 @@ use kvorum_api::{
 
 use crate::backup::{Create, StoreFlags};
 use crate::output;
-use crate::session::{Progress, Session, condition, is_true, status_of};
+use crate::session::{Progress, Session, condition, is_true, status_of, user_error};
 
 #[derive(clap::Args)]
 #[command(group = clap::ArgGroup::new("source").required(true).args(["backup", "schedule", "store", "pvc"]))]
@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
     to_revision: Option<i64>,
     /// Restore to this time, such as 2026-03-01T09:30:00Z
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     to_time: Option<Timestamp>,
     /// Copy the settings of this cluster. Defaults to the cluster that was backed up
     #[arg(long, value_name = "CLUSTER")]
@@ -47,6 +47,10 @@ pub(crate) struct Args {
     create: Create,
 }
 
+fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
+    text.parse().map_err(|_| "use a date, time and offset, such as 2026-03-01T09:30:00Z")
+}
+
 pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     let origin = match (&args.backup, &args.schedule) {
         (Some(name), _) => Some(session.get::<KvorumBackup>(name).await?.spec.cluster_name),
@@ -59,7 +63,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
         const HINT: &str = "no cluster to copy the settings from; use --like=CLUSTER or --defaults";
         let name = args.like.clone().or(origin).context(HINT)?;
         template = session.get::<KvorumCluster>(&name).await.context(HINT)?.spec;
-        output::note(format!("Using the settings of {name}, except spec.service."));
+        output::note(format!("Using the settings of {name}, except service and deletionProtection."));
     }
     args.create.run(session, KvorumCluster::new(&args.name, new_spec(&args, template)), progress).await
 }
@@ -82,6 +86,8 @@ fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
         bootstrap: Bootstrap { restore: Some(restore), ..Bootstrap::default() },
         service: Default::default(),
         feature_level: None,
+        // A failed restore must be easy to delete.
+        deletion_protection: false,
         paused: false,
         hibernate: false,
         ..spec
@@ -100,11 +106,17 @@ fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     {
         bail!("{}", kept.message);
     }
+    if let Some(cause) = user_error(cluster) {
+        bail!("{cause}\nThe restore continues once you fix this.");
+    }
     if status.phase == Some(Phase::Refused) {
         bail!("{}", message(ConditionType::Ready));
     }
     Ok(match is_true(cluster, ConditionType::Ready) {
-        true => Progress::Done(format!("{name} is restored and ready at {}.", status.endpoints.join(", "))),
+        true => Progress::Done(format!(
+            "{name} is restored and ready at {}. It has no backup schedule, and generated passwords and CAs are new.",
+            status.endpoints.join(", ")
+        )),
         false => Progress::Running(message(ConditionType::Ready)),
     })
 }
@@ -120,7 +132,8 @@ mod tests {
     fn the_new_cluster_keeps_security_settings_but_not_the_old_state() {
         let line = "kvorum restore new --schedule=daily --to-time=2026-03-01T10:30:00+01:00";
         let Command::Restore(args) = Cli::parse_from(line.split(' ')).command else { panic!() };
-        let old = "{tls: {}, auth: {}, replicas: 5, hibernate: true, recovery: {source: db-1}, \
+        let old = "{tls: {}, auth: {}, replicas: 5, hibernate: true, deletionProtection: true, \
+                   recovery: {source: db-1}, \
                    service: {type: LoadBalancer}, bootstrap: {srv: {domain: example.com}}}";
         let new = "{tls: {}, auth: {}, replicas: 5, \
                    bootstrap: {static: {}, restore: {schedule: {name: daily}, toTime: '2026-03-01T09:30:00Z'}}}";

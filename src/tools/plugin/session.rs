@@ -173,8 +173,18 @@ pub(crate) fn activity(cluster: &KvorumCluster) -> Option<String> {
     let operation = cluster.status.as_ref()?.operation.as_ref()?;
     Some(match &operation.waiting_on {
         Some(event) => format!("{}; waiting for {event}", operation.reason),
+        None if operation.step == "wait" => operation.reason.clone(),
         None => format!("{}; {}", operation.reason, operation.step),
     })
+}
+
+/// Returns the message of a condition that only the user can fix.
+pub(crate) fn user_error(cluster: &KvorumCluster) -> Option<&str> {
+    use kvorum_api::ConditionReason::{
+        CertificateInvalid, CertificateMissing, InvalidSpec, PasswordUnavailable,
+    };
+    let reasons = [InvalidSpec, CertificateInvalid, CertificateMissing, PasswordUnavailable];
+    Some(&cluster.status.as_ref()?.conditions.iter().find(|found| reasons.contains(&found.reason))?.message)
 }
 
 /// Fails if the operator would not act on a request now.

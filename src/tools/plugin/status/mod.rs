@@ -41,11 +41,17 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
                 let summary = gather(session, &cluster).await;
                 if redraws {
                     terminal.clear_screen()?;
-                }
-                if redraws || shown.as_ref() != Some(&summary) {
+                    let (height, width) = terminal.size();
+                    output::print(&screen::render_within(
+                        summary,
+                        Timestamp::now(),
+                        width.into(),
+                        height.into(),
+                    ))?;
+                } else if shown.as_ref() != Some(&summary) {
                     session.print(&summary, &render(&summary, Timestamp::now(), output::width()))?;
+                    shown = Some(summary);
                 }
-                shown = Some(summary);
             }
             Err(error) => output::note(format!("cannot refresh: {}", describe(&error))),
         }

@@ -7,6 +7,7 @@ use kvorum_api::{MemberHealth, MemberRole, MemberState, Phase};
 use super::summary::{Backups, Member, Summary};
 use crate::output::{self, bytes, labeled, relative};
 
+const NO_ACTION: &str = "No action needed.";
 const BAR_CELLS: usize = 20;
 
 pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String {
@@ -14,11 +15,17 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
         labeled(&format!("{:11}", color.apply_to(label)), text, width)
     };
     let window = summary.backups.as_ref().and_then(|backups| backups.recoverable_window.as_ref());
+    let auth = match summary.auth_enabled {
+        Some(true) => "on",
+        Some(false) => "pending",
+        None => "not managed by the operator",
+    };
     let facts = [
         ("Endpoint", summary.endpoints.first().cloned()),
         ("Storage", summary.size_bytes.map(|size| storage(size, summary.quota_bytes))),
         ("TLS", Some(certificates(summary, now))),
-        ("Auth", Some(if summary.auth_enabled { "on" } else { "not managed by the operator" }.to_owned())),
+        ("Auth", Some(auth.to_owned())),
+        ("Migration", summary.migration_lag.map(|lag| format!("read-only, {lag} revisions behind etcd"))),
         ("Backup", summary.backups.as_ref().map(|found| backups(found, now))),
         ("Archive", window.map(|window| format!("{:.0} to {:.0}", window.first_time.0, window.last_time.0))),
     ];
@@ -32,11 +39,21 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
     notes.extend(summary.warnings.iter().map(|text| field("Warning", Style::new().yellow(), text)));
     notes.extend(summary.action.iter().map(|text| field("Action", Style::new().red().bold(), text)));
     if notes.is_empty() {
-        notes.push("No action needed.".to_owned());
+        notes.push(NO_ACTION.to_owned());
     }
     let blocks =
         [vec![title(summary)], facts.collect(), output::table(&rows), notes].map(|lines| lines.join("\n"));
     Vec::from_iter(blocks.into_iter().filter(|block| !block.is_empty())).join("\n\n")
+}
+
+/// Drops the last warnings until the text fits `height`. They follow the members but precede the action.
+pub(super) fn render_within(mut summary: Summary, now: Timestamp, width: usize, height: usize) -> String {
+    let mut text = render(&summary, now, width);
+    while text.lines().count() >= height && summary.warnings.pop().is_some() {
+        text = render(&summary, now, width).replace(NO_ACTION, "")
+            + "\nRun without --watch to see all warnings.";
+    }
+    text
 }
 
 fn title(summary: &Summary) -> String {
@@ -127,6 +144,17 @@ mod tests {
 
     fn screen(summary: &Summary) -> String {
         console::strip_ansi_codes(&render(summary, fixture::NOW.parse().unwrap(), 80)).into_owned()
+    }
+
+    #[test]
+    fn long_warnings_do_not_scroll_the_screen() {
+        let summary =
+            Summary { warnings: vec!["word ".repeat(400); 2], ..Summary::new(&fixture::cluster(), &[]) };
+        let text = render_within(summary, fixture::NOW.parse().unwrap(), 80, 24);
+        assert!(
+            text.lines().count() < 24 && text.ends_with("all warnings.") && !text.contains(NO_ACTION),
+            "{text}"
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use kvorum_api::{
 };
 use serde::Serialize;
 
-use crate::session::{activity, status_of};
+use crate::session::{activity, status_of, user_error};
 
 #[derive(Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -23,8 +23,10 @@ pub(crate) struct Summary {
     pub size_bytes: Option<i64>,
     pub quota_bytes: Option<i64>,
     pub certificates: Vec<CertificateStatus>,
-    /// Whether `spec.auth` is enforced.
-    pub auth_enabled: bool,
+    /// Whether `spec.auth` is enforced. `None` if it is not set.
+    pub auth_enabled: Option<bool>,
+    /// Revisions that a migration has yet to copy from etcd.
+    pub migration_lag: Option<i64>,
     /// `None` if the backup resources cannot be read.
     pub backups: Option<Backups>,
     pub members: Vec<Member>,
@@ -104,10 +106,17 @@ impl Summary {
                 .min()
                 .or(storage.map(|storage| storage.quota_bytes)),
             certificates: status.tls.unwrap_or_default().certificates,
-            auth_enabled: status.auth.is_some_and(|auth| auth.enabled),
+            auth_enabled: cluster.spec.auth.as_ref().map(|_| status.auth.is_some_and(|auth| auth.enabled)),
+            migration_lag: status
+                .migration
+                .filter(|found| found.import.completion_time.is_none())
+                .and_then(|found| found.lag_revisions),
             members: members.collect(),
             operation: if action.is_some() {
-                status.operation.map(|operation| operation.reason)
+                status
+                    .operation
+                    .map(|operation| operation.reason)
+                    .filter(|reason| Some(reason) != action.as_ref())
             } else {
                 activity(cluster)
             },
@@ -180,6 +189,13 @@ fn is_problem(condition: &Condition) -> bool {
     use ConditionType as Type;
     match condition.kind {
         _ if condition.reason == ConditionReason::AuthWithoutTLS => true,
+        _ if matches!(
+            condition.reason,
+            ConditionReason::AwaitingPromotion | ConditionReason::AuthPending
+        ) =>
+        {
+            false
+        }
         Type::Ready => condition.reason == ConditionReason::StaleView,
         Type::Available | Type::Progressing | Type::Recovery => false,
         Type::FeatureLevelReady | Type::AuthReady | Type::TLSReady | Type::DataImported => {
@@ -202,9 +218,8 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
     if let Some(manual) = waiting_on.strip_prefix("manual action: ") {
         return Some(manual.to_owned());
     }
-    if let Some(invalid) = status.conditions.iter().find(|found| found.reason == ConditionReason::InvalidSpec)
-    {
-        return Some(invalid.message.clone());
+    if let Some(message) = user_error(cluster) {
+        return Some(message.to_owned());
     }
     status
         .migration?
