@@ -199,13 +199,11 @@ pub(crate) fn unusable_settings(stage: &Stage) -> Result<()> {
             "{spec}: {result:?}"
         );
     }
-    let has_small_quota = || {
-        anyhow::Ok(db.bench.api.get("pods", "small-0")?["spec"].to_string().contains("--quota-backend-bytes"))
-    };
-    ensure!(has_small_quota()?, "a 1Gi volume has the default quota");
+    let quota = || anyhow::Ok(db.get()?["status"]["storage"]["quotaBytes"].as_u64());
+    db.bench.wait("a 1Gi volume has a quota of 256 MiB", STEP, || Ok(quota()? == Some(256 << 20)))?;
     db.patch("{storage: {size: 5Gi}}")?;
     db.wait_ready(1)?;
-    ensure!(!has_small_quota()?, "the quota did not grow with the volume");
+    db.bench.wait("the quota has grown with the volume", STEP, || Ok(quota()? >= Some(2 << 30)))?;
     db.delete()
 }
 
