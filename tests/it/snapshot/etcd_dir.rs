@@ -1,10 +1,12 @@
 //! Starting the server on a data directory of etcd.
 
 use std::fs;
+use std::time::Duration;
 
 use super::fixture::*;
 use crate::common::bench::Bench;
 use crate::common::member::Member;
+use crate::common::wait::{holds, until};
 
 /// Runs Kvorum with the flags of `member`, and expects it to exit with an error.
 async fn refusal(member: &Member, extra: &str) -> Result<String, String> {
@@ -16,6 +18,16 @@ async fn assert_refused_unchanged(member: &Member, extra: &str, expected: &[&str
     let result = refusal(member, extra).await;
     expected.iter().for_each(|text| assert_fails(result.clone(), text));
     assert_eq!(checksums(&member.data_dir), before);
+}
+
+/// etcd serves clients before it handles SIGTERM. An earlier signal would kill it without a final commit.
+async fn stop_etcd(member: &mut Member) {
+    until("etcd's signal handler", Duration::from_secs(30), async || {
+        let log = member.log_text();
+        holds(log.rfind("notifying init daemon") > log.rfind("starting an etcd server"), "not installed")
+    })
+    .await;
+    member.stop().await;
 }
 
 async fn start_kvorum(bench: &Bench, member: &mut Member) {
@@ -73,7 +85,7 @@ fn a_single_etcd_is_imported_only_if_its_database_has_every_write() {
             assert_refused_unchanged(&member, "", &expected).await;
 
             start(&mut member).await;
-            member.stop().await;
+            stop_etcd(&mut member).await;
             start_kvorum(bench, &mut member).await;
             assert_eq!(etcdctl(&member, "get k").await, "k\nacknowledged\n");
             assert_eq!(member.id().await, id);
@@ -87,7 +99,7 @@ fn a_member_of_a_larger_etcd_cluster_is_refused() {
         let mut cluster = cluster(bench, "etcd", 2);
         cluster.start().await;
         let member = &mut cluster.members[0];
-        member.stop().await;
+        stop_etcd(member).await;
         assert_refused_unchanged(member, "", &["may hold writes", "etcdctl snapshot save"]).await;
     });
 }
