@@ -10,23 +10,26 @@ mod health;
 mod metrics;
 mod options;
 mod requests;
+mod requeue;
 mod unreadable;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::utils::Backoff;
-use kube::runtime::{Controller, Predicate, PredicateConfig, WatchStreamExt, predicates, watcher};
+use kube::runtime::{Controller, Predicate, PredicateConfig, WatchStreamExt, predicates};
 use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
 use rand::Rng;
+use rustix::process::{Rlimit, getrlimit, setrlimit};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -35,31 +38,15 @@ use self::election::Election;
 use self::health::Readiness;
 use self::metrics::Metrics;
 pub use self::options::Options;
+use self::requeue::{MIN_INTERVAL, backoff, next_reconcile};
 use super::build::helper::HELPER_LABEL;
 use super::build::{CLUSTER_LABEL, FIELD_MANAGER, Image};
 use super::platform::PlatformError;
-use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, news};
+use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, news, watch};
 use super::reconcile::{Pass, Reconciler, chain};
-use super::step::Step;
 use super::tenure::Tenure;
-use kvorum_api::{ConditionReason, KvorumCluster, Phase};
+use kvorum_api::KvorumCluster;
 use kvorum_core::clock::SystemClock;
-
-/// The wait after the first failed pass; each further one doubles it.
-const BACKOFF_FIRST: Duration = Duration::from_millis(500);
-
-/// The longest wait after a failed pass.
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
-
-/// The pause after a watch that failed. All watches are heard as one stream, and the failure of one holds up
-/// the others; so it does not grow. After the API server was away each of them fails once more.
-const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(500);
-
-/// No two passes over one cluster follow each other faster.
-const PASS_EVERY_MIN: Duration = Duration::from_millis(100);
-
-/// Interval between reconciles while only the client Service keeps a cluster from being ready.
-const ENDPOINT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why the operator stopped.
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +86,7 @@ struct Context {
 /// # Errors
 /// See [`Error`]; on any of them the process should end and be started again.
 pub async fn run(options: Options, stop: CancellationToken) -> Result<(), Error> {
+    raise_file_limit();
     let metrics = Metrics::new().map_err(Error::Metrics)?;
     metrics.concurrency(options.concurrency);
     let config =
@@ -113,6 +101,15 @@ pub async fn run(options: Options, stop: CancellationToken) -> Result<(), Error>
     tokio::select! {
         served = serving => served.map_err(|source| Error::Listen { address, source }),
         worked = working => worked,
+    }
+}
+
+/// The operator keeps a connection to every member, and container runtimes may set a soft limit of 1,024 files.
+fn raise_file_limit() {
+    let files = rustix::process::Resource::Nofile;
+    let maximum = getrlimit(files).maximum;
+    if let Err(error) = setrlimit(files, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(%error, "failed to raise the file descriptor limit");
     }
 }
 
@@ -211,30 +208,27 @@ fn passes(
 ) -> (Store<GuardedCluster>, impl Stream<Item = ()> + use<>) {
     let server = &context.server.clone();
     let ending = context.clone();
-    let everything = watcher::Config::default();
     // What people change, and not the status that each pass writes: that would call for the next one.
     let changed = predicates::generation.combine(predicates::annotations).combine(predicates::finalizers);
     // Fixing an unreadable status does not change the generation.
     let changed = changed.combine(|cluster: &GuardedCluster| Some(u64::from(cluster.0.is_ok())));
     let (store, writer) = reflector::store();
-    let hearing = server.clone();
-    let clusters = watcher(server.api::<GuardedCluster>(namespace), everything)
-        .inspect_ok(move |event| hearing.cache_cluster_event(event))
-        .reflect(writer)
-        .applied_objects();
+    let clusters = server.watch_clusters(namespace).reflect(writer).applied_objects();
+    let helpers = watch(server.api::<Pod>(namespace), Some(HELPER_LABEL.to_owned())).touched_objects();
     let controller =
         Controller::for_stream(clusters.predicate_filter(changed, PredicateConfig::default()), store)
             .owns_stream(changes(server, namespace, news::of_pod))
             .owns_stream(changes(server, namespace, Service::resource_version))
             .owns_stream(changes(server, namespace, news::of_budget))
             .watches_stream(changes(server, namespace, news::of_claim), cluster_of)
-            .owns(server.api::<Pod>(namespace), watcher::Config::default().labels(HELPER_LABEL))
+            .owns_stream(changes(server, namespace, NetworkPolicy::resource_version))
+            .owns_stream(helpers)
             .reconcile_on(
                 server
                     .secret_changes(namespace)
                     .map(|(namespace, name)| ObjectRef::new(&name).within(&namespace)),
             )
-            .trigger_backoff(WatchAgain)
+            .trigger_backoff(NoBackoff)
             .graceful_shutdown_on(async move {
                 stop.cancelled().await;
                 // Those that wait for their turn do not get it any more.
@@ -268,12 +262,20 @@ async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Act
         return Ok(unreadable::report(&context, &cluster, &invalid.error).await);
     }
     let called = Instant::now();
-    let Ok(_turn) = context.turns.acquire().await else { return Ok(Action::await_change()) };
+    let Ok(turn) = context.turns.acquire().await else { return Ok(Action::await_change()) };
     let began = Instant::now();
     context.metrics.pass_began();
     let reconciler = context.reconciler(&cluster);
     // The future is large, and the controller moves it through several stack frames.
-    let outcome = Box::pin(reconciler.pass()).await;
+    let (waits_for_member, mut running) = (reconciler.waits_for_member(), Box::pin(reconciler.pass()));
+    let outcome = tokio::select! {
+        outcome = &mut running => outcome,
+        () = waits_for_member => {
+            // After a node failure, timeouts in many clusters would otherwise delay the repair of all.
+            drop(turn);
+            running.await
+        }
+    };
     let failed = outcome.as_ref().map_or(true, |pass| pass.failure.is_some());
     let waits = |pass: &Pass| pass.plan.as_ref().is_some_and(|plan| plan.operation.is_some());
     let result = match &outcome {
@@ -291,20 +293,7 @@ async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Act
         return Err(failure);
     }
     context.failures.lock().remove(&ObjectRef::from_obj(&*cluster));
-    let acts = pass.plan.as_ref().is_some_and(|plan| plan.step != Step::Nothing);
-    // No watch reports that kube-proxy has routed the client Service.
-    let conditions = &pass.report.status.conditions;
-    let awaits_route = pass.report.status.phase != Some(Phase::Degraded)
-        && conditions.iter().any(|condition| condition.reason == ConditionReason::NoEndpoints);
-    let delay = if awaits_route { ENDPOINT_POLL_INTERVAL } else { pass.check_again_after };
-    Ok(Action::requeue(again_after(delay, acts, began - called)))
-}
-
-/// When to pass again if nothing is heard. Whoever only waits looks the less often the longer it had to wait for
-/// its turn: to look again and again must not take the time of those that can go on.
-fn again_after(wanted: Duration, acts: bool, queued: Duration) -> Duration {
-    let least = if acts { PASS_EVERY_MIN } else { (queued * 2).max(PASS_EVERY_MIN) };
-    wanted.max(least)
+    Ok(Action::requeue(next_reconcile(&pass, began - called, context.server.clock.now())))
 }
 
 impl Context {
@@ -341,7 +330,7 @@ fn after_failure(cluster: Arc<GuardedCluster>, error: &PlatformError, context: A
             name = cluster.name_any(),
             "write conflict; retrying reconcile"
         );
-        return Action::requeue(PASS_EVERY_MIN);
+        return Action::requeue(MIN_INTERVAL);
     }
     let failures = {
         let mut all = context.failures.lock();
@@ -375,45 +364,17 @@ fn is_outrun(error: &PlatformError) -> bool {
     error.source.downcast_ref().is_some_and(|Refused(status)| status.is_conflict())
 }
 
-/// The same pause after every failure of a watch.
-struct WatchAgain;
+/// Each watch backs off by itself. The controller's backoff would pause all of them when one fails.
+struct NoBackoff;
 
-impl Iterator for WatchAgain {
+impl Iterator for NoBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        Some(WATCH_AGAIN_AFTER)
+        Some(Duration::ZERO)
     }
 }
 
-impl Backoff for WatchAgain {
+impl Backoff for NoBackoff {
     fn reset(&mut self) {}
-}
-
-/// `share` is what part of the full wait is taken, 0.5 to 1.
-fn backoff(failures: u32, share: f64) -> Duration {
-    let doublings = failures.saturating_sub(1).min(16);
-    (BACKOFF_FIRST * 2_u32.pow(doublings)).min(BACKOFF_MAX).mul_f64(share)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn where_many_look_those_that_only_wait_look_less_often() {
-        let millis = Duration::from_millis;
-        let (idle, busy) = (millis(1), millis(3_000));
-        assert_eq!(again_after(millis(500), false, idle), millis(500));
-        assert_eq!(again_after(millis(500), false, busy), millis(6_000));
-        assert_eq!(again_after(Duration::ZERO, true, busy), PASS_EVERY_MIN);
-        assert_eq!(again_after(millis(10_000), false, busy), millis(10_000));
-    }
-
-    #[test]
-    fn waits_after_failures_grow_to_a_limit() {
-        let waits: Vec<_> = [1, 2, 3, 8, 9, 100].map(|failures| backoff(failures, 1.0).as_millis()).into();
-        assert_eq!(waits, [500, 1_000, 2_000, 30_000, 30_000, 30_000]);
-        assert_eq!(backoff(1, 0.5).as_millis(), 250);
-    }
 }

@@ -1,21 +1,28 @@
 //! One pass: observe -> validate -> plan -> perform one step -> report. Keeps no state that
 //! safety depends on.
+//!
+//! Futures that hold Kubernetes objects are boxed, because they would overflow the stack of an unoptimized build.
 
 mod failures;
 
+use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::clock::{Clock, SystemClock};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio::time::{Instant, timeout};
 
 use self::failures::Failures;
 use super::auth_sync::{AuthCache, AuthSync};
 use super::certificates::Certificates;
 use super::importer::Importer;
 use super::members::{Members, is_refusal};
-use super::observed::Observed;
+use super::names::MemberName;
+use super::observed::{Answer, Observed};
 use super::plan::{halt_on_rejection, launch_to_check, plan_after_failures, record_guard, surroundings};
 use super::platform::{Platform, PlatformError, Report};
 use super::report::{self, Outcome};
@@ -32,6 +39,9 @@ const AFTER_REFUSAL: Duration = Duration::from_secs(60);
 /// What could not be seen for so long is not vouched for any more. Anything shorter may be a hiccup of the API server.
 const UNSEEN_FOR: Duration = Duration::from_secs(30);
 
+/// A member that has not responded after this time is probably down.
+const SLOW_MEMBER: Duration = Duration::from_millis(200);
+
 /// Reconciles one cluster on one platform.
 pub struct Reconciler<P> {
     pub platform: P,
@@ -46,6 +56,7 @@ pub struct Reconciler<P> {
     clock: Arc<dyn Clock>,
     /// Since when every look has failed; `None` after one that went well.
     unseen: Mutex<Option<Unseen>>,
+    slow_member: Notify,
 }
 
 struct Unseen {
@@ -94,12 +105,18 @@ impl<P: Platform> Reconciler<P> {
             refused: Mutex::default(),
             clock,
             unseen: Mutex::default(),
+            slow_member: Notify::new(),
         }
     }
 
     /// Whether the status says that the cluster cannot be seen.
     pub fn is_blind(&self) -> bool {
         self.unseen.lock().as_ref().is_some_and(|unseen| unseen.told)
+    }
+
+    /// Completes when a later reconcile starts to wait for an unresponsive member.
+    pub(crate) fn waits_for_member(&self) -> Notified<'_> {
+        self.slow_member.notified()
     }
 
     /// One pass. The step and its reason are published before it is performed, but for upkeep: that is over before
@@ -109,21 +126,22 @@ impl<P: Platform> Reconciler<P> {
     /// When something could not be looked at or published: nothing was performed but upkeep. A step that
     /// fails is no error here, but [`Pass::failure`].
     pub async fn pass(&self) -> Result<Pass, PlatformError> {
-        let mut look = self.look().await?;
+        let mut look = self.confirmed_look().await?;
         let mut upkeep = None;
         if let Ok((validated, plan)) = &look.decided
             && plan.is_upkeep()
         {
             // If it failed, the next look finds the same.
-            upkeep = Some(self.perform(&plan.step, validated, &look.observed, &look.found).await.is_ok());
-            let mut next = self.look().await?;
+            let applied = Box::pin(self.perform(&plan.step, validated, &look.observed, &look.found)).await;
+            upkeep = Some(applied.is_ok());
+            let mut next = self.confirmed_look().await?;
             // A resource that was made again meanwhile has a history of its own.
             if next.observed.cluster == look.observed.cluster {
                 record_guard(validated, &look.observed, &mut next.observed.status.recovery);
             }
             look = next;
         }
-        let Look { observed, found, decided } = look;
+        let Look { observed, found, decided } = *look;
         let (validated, plan) = match decided {
             Ok(decided) => decided,
             Err(invalid) => return self.refuse(observed, &found, &invalid).await,
@@ -134,7 +152,7 @@ impl<P: Platform> Reconciler<P> {
         let outcome = Outcome::Planned { validated: &validated, plan: &plan, failed, refused };
         let report = report::report(&observed, outcome);
         self.platform.publish(&report, &observed, &found).await?;
-        let failure = self.perform(&plan.step, &validated, &observed, &found).await.err();
+        let failure = Box::pin(self.perform(&plan.step, &validated, &observed, &found)).await.err();
         // An earlier change that may still take effect is not closed by the refusal of a later one.
         let open = !refused && is_changing(&observed);
         *self.refused.lock() =
@@ -145,7 +163,7 @@ impl<P: Platform> Reconciler<P> {
             self.clock.now(),
         );
         let check_again_after = if failure.is_some() { AFTER_FAILURE } else { plan.check_again_after };
-        let import_delay = self.importer.act(&self.platform, &self.tenure, &observed, &found).await;
+        let import_delay = Box::pin(self.importer.act(&self.platform, &self.tenure, &observed, &found)).await;
         let check_again_after = check_again_after.min(import_delay);
         // A sync can take seconds, so it waits while the members are being changed.
         let is_idle = plan.step == Step::Nothing || failure.is_some();
@@ -163,8 +181,29 @@ impl<P: Platform> Reconciler<P> {
         }
     }
 
-    async fn look(&self) -> Result<Look<P::Found>, PlatformError> {
-        let (mut observed, found) = match self.platform.observe().await {
+    /// Plans again if the plan has a step and was made from a stale cache.
+    async fn confirmed_look(&self) -> Result<Box<Look<P::Found>>, PlatformError> {
+        let look = Box::pin(self.look()).await?;
+        let has_step = look.decided.as_ref().is_ok_and(|(_, plan)| plan.step != Step::Nothing);
+        if !has_step || Box::pin(self.platform.is_current(&look.found)).await? {
+            return Ok(look);
+        }
+        Box::pin(self.look()).await
+    }
+
+    async fn ask_members(&self, observed: &Observed) -> BTreeMap<MemberName, Answer> {
+        let mut responses = pin!(self.members.ask(observed));
+        match timeout(SLOW_MEMBER, &mut responses).await {
+            Ok(responses) => responses,
+            Err(_) => {
+                self.slow_member.notify_waiters();
+                responses.await
+            }
+        }
+    }
+
+    async fn look(&self) -> Result<Box<Look<P::Found>>, PlatformError> {
+        let (mut observed, found) = match Box::pin(self.platform.observe()).await {
             Ok(seen) => seen,
             Err(error) => {
                 self.tell_unseen(&error).await;
@@ -174,9 +213,9 @@ impl<P: Platform> Reconciler<P> {
         *self.unseen.lock() = None;
         self.members.set_tls(self.certificates.connect(&self.platform, &mut observed).await);
         self.auth().load_credential(&mut observed).await;
-        observed.answers = self.members.ask(&observed).await;
+        observed.answers = self.ask_members(&observed).await;
         self.members.survey(&mut observed).await;
-        observed.tls = self.certificates.sync(&self.platform, &self.tenure, &observed).await;
+        observed.tls = Box::pin(self.certificates.sync(&self.platform, &self.tenure, &observed)).await;
         self.importer.observe(&self.platform, &self.members, &mut observed).await;
         observed.registry.token = self.members.token(&observed).await;
         observed.start_failures = self.failures.lock().starts();
@@ -198,7 +237,7 @@ impl<P: Platform> Reconciler<P> {
             self.auth().observe(&mut observed).await;
         }
         self.tenure.require("act on the observed state")?;
-        Ok(Look { observed, found, decided })
+        Ok(Box::new(Look { observed, found, decided }))
     }
 
     /// Once, however long it lasts: else every try would write a status.

@@ -6,9 +6,8 @@ use std::future::ready;
 use futures::{Stream, TryStreamExt};
 use kube::Resource;
 use kube::runtime::reflector::ObjectRef;
-use kube::runtime::watcher::{self, Event, watcher};
+use kube::runtime::watcher::{self, Event};
 
-use crate::build::CLUSTER_LABEL;
 use crate::platform::kubernetes::{ApiServer, Object};
 
 /// The objects of clusters in one namespace, or in all, whenever something changes that `read` reads of them, and when
@@ -21,14 +20,8 @@ pub(super) fn changes<K: Object, R>(
 where
     R: PartialEq + Send + 'static,
 {
-    // There may be many Pods that are no members.
-    let ours = watcher::Config::default().labels(CLUSTER_LABEL);
-    let (events, server) = (watcher(server.api::<K>(namespace), ours), server.clone());
     let mut known = Known::default();
-    events.try_filter_map(move |event| {
-        server.heard(&event);
-        ready(Ok(known.news(event, &read)))
-    })
+    server.watch::<K>(namespace).try_filter_map(move |event| ready(Ok(known.news(event, &read))))
 }
 
 /// What was last read of each object.

@@ -42,7 +42,7 @@ pub struct Options {
     #[arg(long, env = "POD_NAME", default_value_t = format!("kvorum-operator-{}", std::process::id()))]
     pub identity: String,
 
-    /// Maximum number of concurrent reconciles
+    /// Maximum number of concurrent reconciles, not counting those that wait for an unresponsive member
     #[arg(long, env = "KVORUM_CONCURRENCY", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub concurrency: u16,
 

@@ -32,6 +32,13 @@ pub trait Platform: Send + Sync {
     /// When anything could not be looked at. What is not in the result is not there.
     fn observe(&self) -> impl Future<Output = Result<(Observed, Self::Found), PlatformError>> + Send;
 
+    /// Returns whether `found`, which may come from a cache, is recent enough to perform a step on. If it is not, the
+    /// next observation will be.
+    #[doc(hidden)]
+    fn is_current(&self, _found: &Self::Found) -> impl Future<Output = Result<bool, PlatformError>> + Send {
+        std::future::ready(Ok(true))
+    }
+
     /// Names the objects around the members that are not what `wanted` says. Pure.
     fn drifted(&self, found: &Self::Found, validated: &Validated, wanted: &Surroundings) -> Vec<String>;
 

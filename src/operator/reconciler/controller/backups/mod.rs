@@ -1,8 +1,8 @@
 //! The controllers of `KvorumBackup` and `KvorumBackupSchedule`.
 //!
 //! A reconcile first plans from the watch caches, which needs no request to the API server. If that plan would
-//! write anything, it reads the objects from the API server and plans again. A lagging cache therefore cannot
-//! start a second Pod or an overlapping backup.
+//! write anything but the recoverable window, it reads the objects from the API server and plans again. A lagging
+//! cache therefore cannot start a second Pod or an overlapping backup.
 
 mod backup;
 mod metrics;
@@ -28,7 +28,7 @@ pub(super) use self::metrics::BackupMetrics;
 use self::objects::Namespaced;
 use super::{Context, GuardedCluster};
 use crate::build::helper::HELPER_LABEL;
-use crate::platform::{Event, PlatformError};
+use crate::platform::{Event, PlatformError, kubernetes};
 use crate::reconcile::chain;
 
 const CRD_POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -59,11 +59,10 @@ pub(super) async fn run(
         return;
     }
     let (wake, woken) = mpsc::unbounded();
-    let all = watcher::Config::default;
     let (schedules, schedule_events) =
-        watch::<KvorumBackupSchedule>(&operator, namespace, all(), wake.clone());
-    let (backups, backup_events) = watch::<KvorumBackup>(&operator, namespace, all(), wake.clone());
-    let (pods, pod_events) = watch::<Pod>(&operator, namespace, all().labels(HELPER_LABEL), wake);
+        watch::<KvorumBackupSchedule>(&operator, namespace, None, wake.clone());
+    let (backups, backup_events) = watch::<KvorumBackup>(&operator, namespace, None, wake.clone());
+    let (pods, pod_events) = watch::<Pod>(&operator, namespace, Some(HELPER_LABEL.to_owned()), wake);
     let context = Arc::new(BackupContext { operator, clusters, backups: backups.clone(), pods });
     let backups = Controller::for_stream(backup_events, backups).owns_stream(pod_events);
     let schedules = Controller::for_stream(schedule_events, schedules).reconcile_on(woken);
@@ -88,12 +87,11 @@ async fn wait_for_crds(operator: &Context, namespace: Option<&str>) {
 fn watch<K: Namespaced>(
     operator: &Context,
     namespace: Option<&str>,
-    config: watcher::Config,
+    labels: Option<String>,
     wake: UnboundedSender<ScheduleRef>,
 ) -> (Cache<K>, impl Stream<Item = watcher::Result<DeserializeGuard<K>>> + Send + use<K>) {
     let (cache, writer) = reflector::store();
-    let events = watcher(operator.server.api::<DeserializeGuard<K>>(namespace), config)
-        .modify(|object| object.meta_mut().managed_fields = None)
+    let events = kubernetes::watch(operator.server.api::<DeserializeGuard<K>>(namespace), labels)
         .reflect(writer)
         .touched_objects()
         .inspect_ok(move |object| {

@@ -32,7 +32,13 @@ impl Reconcile for KvorumBackupSchedule {
         let plan = schedule::plan(&inputs.observed(self));
         let creates = plan.create_backup.is_some() || plan.create_archiver;
         let deletes = !plan.delete_backups.is_empty() || !plan.delete_pods.is_empty();
-        if self.status.as_ref() == Some(&plan.status) && !creates && !deletes {
+        let mut current = self.status.clone().unwrap_or_default();
+        current.recoverable_window.clone_from(&plan.status.recoverable_window);
+        if self.status.is_some() && current == plan.status && !creates && !deletes {
+            // The window comes from the archiver and moves all the time, so it is written without fresh reads.
+            if self.status.as_ref() != Some(&current) {
+                context.write_status(&Self { status: Some(current), ..self.clone() }).await?;
+            }
             return Ok(plan.requeue_after);
         }
         match context.get(&namespace, &self.name_any()).await? {

@@ -1,9 +1,6 @@
-//! The API server as the operator speaks to it: what is written bears the operator's name, and what is looked at is as
-//! new as all that the operator was told.
+//! Cached reads of the objects that belong to clusters, and writes that keep the cache current.
 //!
-//! Of each kind the operator keeps what belongs to clusters, namespace by namespace: a list, and what watches and
-//! answers to its own writes have told since. The list is made anew when it is some seconds old, or when something may
-//! be missing; whoever looks meanwhile waits for the same one.
+//! A read never returns a state that is older than one that the operator has read or written before.
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
@@ -11,15 +8,14 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures::FutureExt;
-use futures::future::{BoxFuture, WeakShared};
+use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::DeserializeGuard;
-use kube::runtime::watcher::Event;
+use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -27,38 +23,24 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ServerClock;
-use super::cache::Cache;
+use super::cache::{Cache, Freshness, Scope};
+use super::node_cache::NodeCache;
 use super::secret_cache::SecretCaches;
+use super::watch::watch;
 use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 
-/// Shared by all that speak to the same API server.
+/// A client of the API server. Clones share their caches.
 #[derive(Clone)]
 pub struct ApiServer {
     client: Client,
     pub clock: ServerClock,
     pub(super) secrets: Arc<SecretCaches>,
-    /// By kind: its [`Kept`].
-    kept: Arc<Mutex<HashMap<TypeId, Box<dyn Any + Send>>>>,
+    pub(super) nodes: Arc<NodeCache>,
+    /// The [`Cache`] of each kind.
+    caches: Arc<Mutex<HashMap<TypeId, Box<dyn Any + Send>>>>,
 }
 
-/// What is known of one kind, by namespace.
-type Kept<K> = HashMap<String, Place<K>>;
-
-struct Place<K> {
-    cache: Cache<K>,
-    /// The list that was asked for last. All that wait for it get the same answer; it ends with the last of them.
-    asked: Option<WeakShared<Asked>>,
-}
-
-type Asked = BoxFuture<'static, Result<(), Arc<kube::Error>>>;
-
-impl<K> Default for Place<K> {
-    fn default() -> Self {
-        Self { cache: Cache::default(), asked: None }
-    }
-}
-
-/// A kind that the operator has to do with; its objects belong to namespaces.
+/// A namespaced kind that the operator manages.
 pub trait Object:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()>
     + Clone
@@ -73,9 +55,21 @@ pub trait Object:
     #[doc(hidden)]
     const SKIP_UNREADABLE: bool = false;
 
-    /// Which of them are of interest. There may be many Pods that are no members.
+    /// Selects the objects of all clusters.
     fn ours() -> ListParams {
         ListParams::default().labels(CLUSTER_LABEL)
+    }
+
+    /// Selects the objects of one cluster.
+    #[doc(hidden)]
+    fn selector(cluster: &str) -> ListParams {
+        ListParams::default().labels(&format!("{CLUSTER_LABEL}={cluster}"))
+    }
+
+    /// Returns the name of the cluster that this object belongs to.
+    #[doc(hidden)]
+    fn cluster_name(&self) -> Option<&str> {
+        self.labels().get(CLUSTER_LABEL).map(String::as_str)
     }
 }
 
@@ -84,6 +78,14 @@ impl Object for KvorumCluster {
 
     fn ours() -> ListParams {
         ListParams::default()
+    }
+
+    fn selector(cluster: &str) -> ListParams {
+        ListParams::default().fields(&format!("metadata.name={cluster}"))
+    }
+
+    fn cluster_name(&self) -> Option<&str> {
+        self.metadata.name.as_deref()
     }
 }
 
@@ -94,16 +96,16 @@ impl Object for PodDisruptionBudget {}
 impl Object for Service {}
 
 impl ApiServer {
-    /// `clock` is to hear all answers that `client` gets.
+    /// `clock` must receive the `Date` header of every response to `client`.
     pub fn new(client: Client, clock: ServerClock) -> Self {
-        Self { client, clock, kept: Arc::default(), secrets: Arc::default() }
+        Self { client, clock, caches: Arc::default(), secrets: Arc::default(), nodes: Arc::default() }
     }
 
     /// Yields the namespace and name of a cluster whenever a Secret that it has read changes.
     pub(crate) fn secret_changes(
         &self,
         namespace: Option<&str>,
-    ) -> impl futures::Stream<Item = (String, String)> + Send + use<> {
+    ) -> impl Stream<Item = (String, String)> + Send + use<> {
         self.secrets.changes(namespace.map(str::to_owned))
     }
 
@@ -122,173 +124,174 @@ impl ApiServer {
         }
     }
 
-    /// What a watch of this kind hears.
+    /// Applies an event from the caller's own watch. Reads still list every few seconds, because the scope and the
+    /// health of that watch are unknown.
     pub fn heard<K: Object>(&self, event: &Event<K>) {
+        let (mut cache, now) = (self.cache::<K>(), Instant::now());
         match event {
-            Event::Apply(object) | Event::InitApply(object) => self.told(object, true),
-            Event::Delete(object) => self.told(object, false),
-            // It may have missed something, also while it began.
-            Event::Init | Event::InitDone => {
-                self.kept::<K>().values_mut().for_each(|place| place.cache.doubt(Instant::now()));
-            }
+            Event::Apply(object) | Event::InitApply(object) => cache.store_event(object, true, now),
+            Event::Delete(object) => cache.store_event(object, false, now),
+            Event::Init | Event::InitDone => cache.invalidate_all(now),
         }
     }
 
-    /// Applies a cluster watch event to the cache. An unreadable cluster forces a new list, which evicts
-    /// its last readable version.
-    pub(crate) fn cache_cluster_event(&self, event: &Event<DeserializeGuard<KvorumCluster>>) {
+    /// Watches the objects of all clusters in `namespace`, or in all namespaces. Reads need no lists while the stream is
+    /// polled and healthy.
+    pub(crate) fn watch<K: Object>(
+        &self,
+        namespace: Option<&str>,
+    ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send + use<K> {
+        let (server, watched) = (self.clone(), namespace.map(str::to_owned));
+        watch(self.api::<K>(namespace), K::ours().label_selector)
+            .inspect(move |event| server.store_event(watched.as_deref(), event, |object: &K| Some(object)))
+    }
+
+    /// Like [`Self::watch`], for clusters, which may fail to deserialize.
+    pub(crate) fn watch_clusters(
+        &self,
+        namespace: Option<&str>,
+    ) -> impl Stream<Item = watcher::Result<Event<DeserializeGuard<KvorumCluster>>>> + Send + use<> {
+        let (server, watched) = (self.clone(), namespace.map(str::to_owned));
+        watch(self.api::<DeserializeGuard<KvorumCluster>>(namespace), None).inspect(move |event| {
+            server.store_event(watched.as_deref(), event, |guard| guard.0.as_ref().ok());
+        })
+    }
+
+    /// `unwrap` returns `None` for an unreadable cluster. Its next list then evicts the last readable version.
+    fn store_event<W: Resource, K: Object>(
+        &self,
+        watched: Option<&str>,
+        event: &watcher::Result<Event<W>>,
+        unwrap: impl Fn(&W) -> Option<&K>,
+    ) {
+        let (mut cache, now) = (self.cache::<K>(), Instant::now());
         match event {
-            Event::Apply(guard) | Event::InitApply(guard) | Event::Delete(guard) => match &guard.0 {
-                Ok(cluster) => self.told(cluster, !matches!(event, Event::Delete(_))),
-                Err(_) => self.doubt::<KvorumCluster>(&guard.namespace().unwrap_or_default()),
+            Ok(change @ (Event::Apply(object) | Event::Delete(object))) => match unwrap(object) {
+                Some(object) => cache.store_event(object, matches!(change, Event::Apply(_)), now),
+                None => {
+                    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+                    cache.invalidate(Scope { namespace: &namespace, cluster: &name }, now);
+                }
             },
-            Event::Init | Event::InitDone => self.heard::<KvorumCluster>(&Event::Init),
+            Ok(Event::Init) => cache.begin_watch(watched, now),
+            Ok(Event::InitApply(object)) => {
+                if let Some(object) = unwrap(object) {
+                    cache.add_initial(watched, object);
+                }
+            }
+            Ok(Event::InitDone) => cache.finish_initial_list(watched, now),
+            Err(_) => cache.end_watch(watched),
         }
     }
 
-    /// The object is like this, or was when it went.
-    pub(super) fn told<K: Object>(&self, object: &K, is_there: bool) {
-        // Of a namespace in which nobody has looked yet all will be listed.
-        if let Some(place) = self.kept::<K>().get_mut(&object.namespace().unwrap_or_default()) {
-            place.cache.tell(Instant::now(), object, is_there);
-        }
+    /// Forces a list before the next read of this kind and cluster.
+    pub(super) fn invalidate<K: Object>(&self, scope: Scope<'_>) {
+        self.cache::<K>().invalidate(scope, Instant::now());
     }
 
-    /// What is known of this kind there may not be so any more.
-    pub(super) fn doubt<K: Object>(&self, namespace: &str) {
-        self.place::<K>(namespace).cache.doubt(Instant::now());
-    }
-
-    /// The resource itself.
     pub(super) async fn cluster(
         &self,
-        namespace: &str,
-        name: &str,
-    ) -> Result<KvorumCluster, Arc<kube::Error>> {
-        let is_it = |cluster: &KvorumCluster| (cluster.name_any() == name).then(|| cluster.clone());
-        let found = self.look(namespace, is_it).await?;
-        match found.into_iter().next() {
+        scope: Scope<'_>,
+        freshness: Freshness,
+    ) -> kube::Result<KvorumCluster> {
+        match self.read::<KvorumCluster>(scope, freshness).await?.pop() {
             Some(cluster) => Ok(cluster),
             // It is deleted or unreadable. A direct read returns the exact error.
-            None => Ok(self.api(Some(namespace)).get(name).await?),
+            None => self.api(Some(scope.namespace)).get(scope.cluster).await,
         }
     }
 
-    /// The objects of a kind that belong to the cluster. For kinds of which a watch tells.
-    pub(super) async fn of_cluster<K: Object>(
+    /// Returns a cluster's objects of one kind. Lists them only if the cache is not fresh enough.
+    pub(super) async fn read<K: Object>(
         &self,
-        namespace: &str,
-        name: &str,
-    ) -> Result<Vec<K>, Arc<kube::Error>> {
-        let is_of_it = |object: &K| object.labels().get(CLUSTER_LABEL).is_some_and(|of| of == name);
-        self.look(namespace, |object: &K| is_of_it(object).then(|| object.clone())).await
-    }
-
-    /// What `read` makes of the objects of a kind in one namespace. There may be hundreds, and each is large.
-    pub(super) async fn look<K: Object, T>(
-        &self,
-        namespace: &str,
-        read: impl Fn(&K) -> Option<T>,
-    ) -> Result<Vec<T>, Arc<kube::Error>> {
-        let too_old = self.place::<K>(namespace).cache.too_old(Instant::now());
-        loop {
-            let asked = {
-                let mut place = self.place::<K>(namespace);
-                if place.cache.is_listed_after(too_old) {
-                    return Ok(place.cache.read(read));
-                }
-                let asked = place.asked.as_ref().and_then(WeakShared::upgrade);
-                let under_way = asked.filter(|asked| asked.peek().is_none());
-                let asked = under_way.unwrap_or_else(|| self.ask::<K>(namespace).shared());
-                place.asked = asked.downgrade();
-                asked
-            };
-            asked.await?;
+        scope: Scope<'_>,
+        freshness: Freshness,
+    ) -> kube::Result<Vec<K>> {
+        let is_fresh = self.cache::<K>().is_fresh(scope, freshness, Instant::now());
+        if !is_fresh {
+            // Boxed, because steady clusters never need this large future.
+            Box::pin(self.list::<K>(scope)).await?;
         }
+        Ok(self.cache::<K>().objects(scope).cloned().collect())
     }
 
-    /// Lists them anew.
-    fn ask<K: Object>(&self, namespace: &str) -> Asked {
-        let (server, namespace) = (self.clone(), namespace.to_owned());
-        let ask = async move {
-            let at = Instant::now();
-            let (metadata, items) = if K::SKIP_UNREADABLE {
-                let list = server.api::<DeserializeGuard<K>>(Some(&namespace)).list(&K::ours()).await?;
-                (list.metadata, list.items.into_iter().filter_map(|guard| guard.0.ok()).collect())
-            } else {
-                let list = server.api::<K>(Some(&namespace)).list(&K::ours()).await?;
-                (list.metadata, list.items)
-            };
-            let version = metadata.resource_version.as_deref();
-            server.place::<K>(&namespace).cache.list(at, version, items);
-            Ok(())
+    /// Maps the cached objects of all clusters in a namespace. The result may be incomplete or stale.
+    pub(super) fn scan<K: Object, T>(&self, namespace: &str, map: impl Fn(&K) -> Option<T>) -> Vec<T> {
+        self.cache::<K>().objects_in(namespace).filter_map(map).collect()
+    }
+
+    async fn list<K: Object>(&self, scope: Scope<'_>) -> kube::Result<()> {
+        let (sent_at, selector) = (Instant::now(), K::selector(scope.cluster));
+        let (metadata, items) = if K::SKIP_UNREADABLE {
+            let list = self.api::<DeserializeGuard<K>>(Some(scope.namespace)).list(&selector).await?;
+            (list.metadata, list.items.into_iter().filter_map(|guard| guard.0.ok()).collect())
+        } else {
+            let list = self.api::<K>(Some(scope.namespace)).list(&selector).await?;
+            (list.metadata, list.items)
         };
-        ask.boxed()
+        let version = metadata.resource_version.as_deref();
+        self.cache::<K>().store_list(scope, version, items, sent_at, Instant::now());
+        Ok(())
     }
 
-    /// With [`Patch::Apply`] the fields become ours, whoever had them.
+    /// A [`Patch::Apply`] takes over fields from other managers.
     pub(super) async fn patch<K: Object>(
         &self,
-        namespace: &str,
+        scope: Scope<'_>,
         name: &str,
         patch: &Patch<impl Serialize + Debug>,
     ) -> kube::Result<()> {
-        self.patch_by::<K>(namespace, name, patch, matches!(patch, Patch::Apply(_))).await
+        self.send_patch::<K>(scope, name, patch, matches!(patch, Patch::Apply(_))).await
     }
 
-    /// Applies an object that is not there yet. Refused as a conflict where it is, and somebody else has the fields.
-    pub(super) async fn make<K: Object + Serialize>(
+    /// Applies a new object. Fails with a conflict if it exists and another manager owns its fields.
+    pub(super) async fn apply_new<K: Object>(
         &self,
-        namespace: &str,
+        scope: Scope<'_>,
         name: &str,
         object: &K,
     ) -> kube::Result<()> {
-        self.patch_by::<K>(namespace, name, &Patch::Apply(object), false).await
+        self.send_patch::<K>(scope, name, &Patch::Apply(object), false).await
     }
 
-    async fn patch_by<K: Object>(
+    async fn send_patch<K: Object>(
         &self,
-        namespace: &str,
+        scope: Scope<'_>,
         name: &str,
         patch: &Patch<impl Serialize + Debug>,
         force: bool,
     ) -> kube::Result<()> {
         let field_manager = Some(FIELD_MANAGER.to_owned());
-        let ours = PatchParams { field_manager, force, ..PatchParams::default() };
-        self.written(namespace, self.api::<K>(Some(namespace)).patch(name, &ours, patch).await)
+        let params = PatchParams { field_manager, force, ..PatchParams::default() };
+        self.write(scope, self.api::<K>(Some(scope.namespace)).patch(name, &params, patch)).await
     }
 
-    pub(super) async fn create<K: Object>(&self, namespace: &str, object: &K) -> kube::Result<()> {
-        self.written(namespace, self.api::<K>(Some(namespace)).create(&post_params(), object).await)
+    pub(super) async fn create<K: Object>(&self, scope: Scope<'_>, object: &K) -> kube::Result<()> {
+        self.write(scope, self.api::<K>(Some(scope.namespace)).create(&post_params(), object)).await
     }
 
-    /// Writes the status to the very version of the resource that `cluster` is.
-    pub(super) async fn replace_status(&self, cluster: &KvorumCluster) -> kube::Result<()> {
-        let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
-        let clusters = self.api::<KvorumCluster>(Some(&namespace));
-        self.written(&namespace, clusters.replace_status(&name, &post_params(), cluster).await)
+    /// Fails if the cluster has changed since it was read.
+    pub(super) async fn replace_status(&self, scope: Scope<'_>, cluster: &KvorumCluster) -> kube::Result<()> {
+        let clusters = self.api::<KvorumCluster>(Some(scope.namespace));
+        self.write(scope, clusters.replace_status(scope.cluster, &post_params(), cluster)).await
     }
 
-    /// Whoever refuses a write knows something that we do not.
-    fn written<K: Object>(&self, namespace: &str, answer: kube::Result<K>) -> kube::Result<()> {
-        self.told(&answer.inspect_err(|_| self.doubt::<K>(namespace))?, true);
+    /// Sends a write and caches its response. A rejection suggests that the cache is stale.
+    async fn write<K: Object>(
+        &self,
+        scope: Scope<'_>,
+        request: impl Future<Output = kube::Result<K>>,
+    ) -> kube::Result<()> {
+        let sent_at = Instant::now();
+        let object = request.await.inspect_err(|_| self.invalidate::<K>(scope))?;
+        self.cache::<K>().store_response(&object, sent_at, Instant::now());
         Ok(())
     }
 
-    fn kept<K: Object>(&self) -> MappedMutexGuard<'_, Kept<K>> {
-        MutexGuard::map(self.kept.lock(), |all| {
-            let kept = all.entry(TypeId::of::<K>()).or_insert_with(|| Box::new(Kept::<K>::new()));
-            kept.downcast_mut().expect("it is kept by its type")
-        })
-    }
-
-    fn place<K: Object>(&self, namespace: &str) -> MappedMutexGuard<'_, Place<K>> {
-        MappedMutexGuard::map(self.kept(), |kept| {
-            if !kept.contains_key(namespace) {
-                // There may be a new namespace for every test of somebody.
-                kept.retain(|_, place| !place.cache.is_idle(Instant::now()));
-            }
-            kept.entry(namespace.to_owned()).or_default()
+    fn cache<K: Object>(&self) -> MappedMutexGuard<'_, Cache<K>> {
+        MutexGuard::map(self.caches.lock(), |caches| {
+            let cache = caches.entry(TypeId::of::<K>()).or_insert_with(|| Box::new(Cache::<K>::default()));
+            cache.downcast_mut().expect("each cache is stored under the type of its kind")
         })
     }
 }
@@ -303,82 +306,54 @@ mod tests {
     use kube::client::Body;
     use serde_json::json;
 
+    use super::super::cache_tests::pod;
     use super::*;
 
-    fn pod(name: &str, version: &str) -> Pod {
-        let mut pod = Pod::default();
-        pod.metadata.name = Some(name.to_owned());
-        pod.metadata.namespace = Some("prod".to_owned());
-        pod.metadata.resource_version = Some(version.to_owned());
-        pod.metadata.labels = Some([(CLUSTER_LABEL.to_owned(), name[..2].to_owned())].into());
-        pod
-    }
+    const DB: Scope<'_> = Scope { namespace: "prod", cluster: "db" };
 
-    /// An API server with the Pod db-0 at version 7 that counts lists, and refuses the first.
-    fn server(lists: &Arc<Mutex<u32>>) -> ApiServer {
-        let lists = Arc::clone(lists);
+    /// Returns an API server whose watches hang, and the queries of its lists. List number N has db-0 at version N.
+    fn server() -> (ApiServer, Arc<Mutex<Vec<String>>>) {
+        let lists = Arc::<Mutex<Vec<String>>>::default();
+        let recorded = Arc::clone(&lists);
         let service = tower::service_fn(move |request: Request<Body>| {
-            assert_eq!(request.uri().query(), Some("&labelSelector=kvorum.dev%2Fcluster"));
-            let lists = Arc::clone(&lists);
+            let (lists, query) = (Arc::clone(&recorded), request.uri().query().unwrap().to_owned());
             async move {
-                // Others ask meanwhile.
-                tokio::task::yield_now().await;
-                *lists.lock() += 1;
-                let (code, answer) = match *lists.lock() {
-                    1 => (503, json!({ "code": 503, "reason": "ServiceUnavailable", "message": "not yet" })),
-                    _ => {
-                        (200, json!({ "metadata": { "resourceVersion": "7" }, "items": [pod("db-0", "7")] }))
-                    }
-                };
-                Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()))
+                if query.contains("watch=true") {
+                    return std::future::pending().await;
+                }
+                lists.lock().push(query);
+                let version = lists.lock().len().to_string();
+                let list =
+                    json!({ "metadata": { "resourceVersion": version }, "items": [pod("db-0", &version)] });
+                Response::builder().body(Body::from(list.to_string().into_bytes()))
             }
         });
-        ApiServer::new(Client::new(service, "prod"), ServerClock::default())
+        (ApiServer::new(Client::new(service, "prod"), ServerClock::default()), lists)
+    }
+
+    async fn versions(server: &ApiServer, freshness: Freshness) -> Vec<String> {
+        let pods = server.read::<Pod>(DB, freshness).await.unwrap();
+        pods.iter().filter_map(ResourceExt::resource_version).collect()
     }
 
     #[tokio::test]
-    async fn all_that_look_wait_for_one_list() {
-        let lists = Arc::default();
-        let server = server(&lists);
-        let pods = async |of: &str| server.of_cluster::<Pod>("prod", of).await.map(|pods| pods.len());
-        let refused = tokio::join!(pods("db"), pods("db"), pods("mq"));
-        assert!(refused.0.is_err() && refused.1.is_err() && refused.2.is_err());
-        assert_eq!(*lists.lock(), 1);
-        let found = tokio::join!(pods("db"), pods("db"), pods("mq"));
-        assert_eq!((found.0.ok(), found.1.ok(), found.2.ok()), (Some(1), Some(1), Some(0)));
-        assert_eq!(*lists.lock(), 2);
+    async fn only_a_read_that_needs_a_list_bypasses_the_watch() {
+        let (server, lists) = server();
+        assert_eq!(server.watch::<Pod>(None).take(3).count().await, 3);
+        assert_eq!(versions(&server, Freshness::Watched).await, ["1"]);
+        assert_eq!(versions(&server, Freshness::Listed).await, ["2"]);
+        assert_eq!(versions(&server, Freshness::Watched).await, ["2"]);
+        assert_eq!(lists.lock()[1..], ["&labelSelector=kvorum.dev%2Fcluster%3Ddb"]);
     }
 
     #[tokio::test]
-    async fn what_was_told_is_known_without_another_list() {
-        let lists = Arc::new(Mutex::new(1));
-        let server = server(&lists);
-        let names = async || {
-            let found = server.of_cluster::<Pod>("prod", "db").await.expect("they are listed");
-            let mut names: Vec<_> = found.iter().map(ResourceExt::name_any).collect();
-            names.sort();
-            (names.join(" "), *lists.lock())
-        };
-        assert_eq!(names().await, ("db-0".to_owned(), 2));
+    async fn events_of_a_foreign_watch_are_applied() {
+        let (server, _) = server();
+        assert_eq!(versions(&server, Freshness::Watched).await, ["1"]);
         server.heard(&Event::Apply(pod("db-1", "8")));
-        server.heard(&Event::Apply(pod("mq-0", "9")));
-        assert_eq!(names().await, ("db-0 db-1".to_owned(), 2));
         server.heard(&Event::Delete(pod("db-0", "10")));
-        assert_eq!(names().await, ("db-1".to_owned(), 2));
-        // A watch that begins anew may have missed something, and the new list is all there is.
+        assert_eq!(versions(&server, Freshness::Watched).await, ["8"]);
         server.heard::<Pod>(&Event::Init);
-        assert_eq!(names().await, ("db-0".to_owned(), 3));
-    }
-
-    /// Its answer would be one of before.
-    #[tokio::test]
-    async fn a_list_that_nobody_waits_for_any_more_is_given_up() {
-        let lists = Arc::new(Mutex::new(1));
-        let server = server(&lists);
-        let mut look = Box::pin(server.of_cluster::<Pod>("prod", "db"));
-        assert!(futures::poll!(&mut look).is_pending());
-        drop(look);
-        assert!(server.place::<Pod>("prod").asked.as_ref().is_some_and(|asked| asked.upgrade().is_none()));
-        assert_eq!(server.of_cluster::<Pod>("prod", "db").await.map(|pods| pods.len()).ok(), Some(1));
+        assert_eq!(versions(&server, Freshness::Watched).await, ["2"]);
     }
 }

@@ -1,177 +1,286 @@
-//! What is known of the objects of one kind in one namespace: the last list, and what was told since.
+//! The cached objects of one kind, indexed by the cluster that they belong to.
+//!
+//! A watch fills the cache. Responses to the operator's own writes and lists can be ahead of the watch, so the higher
+//! resource version wins, and a deleted object leaves a tombstone. See docs/decisions/0008-operator-cache.md.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
 
-/// A watch that hears nothing any more is found out after this, and an API server whose own view hangs.
-const LIST_EVERY: Duration = Duration::from_secs(5);
+use super::Object;
 
-#[derive(Debug)]
-pub(super) struct Cache<K> {
-    /// By name.
-    known: HashMap<String, Known<K>>,
-    /// The version of the last list. Resource versions count through all objects of a kind (Kubernetes: API concepts,
-    /// resource versions).
-    as_of: u64,
-    /// When the last list was asked for.
-    listed_at: Option<Instant>,
-    /// When it came out that something may be missing.
-    doubted_at: Option<Instant>,
+/// The maximum age of a list that counts as [`Freshness::Listed`].
+const LIST_MAX_AGE: Duration = Duration::from_secs(5);
+
+/// How long tombstones and unused entries are kept. It exceeds the timeouts of requests and watches.
+const RETENTION: Duration = Duration::from_secs(300);
+
+/// What a read requires of the cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// A running watch or a recent list.
+    Watched,
+    /// A recent list, because a watch can hang unnoticed.
+    Listed,
 }
 
-#[derive(Debug)]
-struct Known<K> {
+/// Identifies the objects of one cluster.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scope<'a> {
+    pub(super) namespace: &'a str,
+    pub(super) cluster: &'a str,
+}
+
+pub(super) struct Cache<K> {
+    /// By namespace and cluster.
+    entries: HashMap<String, HashMap<String, Entry<K>>>,
+    /// By namespace, or `None` for all namespaces. A watch that has failed is absent.
+    watches: HashMap<Option<String>, Watch<K>>,
+    pruned_at: Option<Instant>,
+}
+
+enum Watch<K> {
+    Listing { since: Instant, objects: Vec<K> },
+    Running { since: Instant },
+}
+
+/// The objects of one cluster.
+struct Entry<K> {
+    records: Vec<Record<K>>,
+    /// The resource version of the last list.
+    list_version: u64,
+    /// When the last list was requested.
+    listed_at: Option<Instant>,
+    invalidated_at: Option<Instant>,
+    /// When anything but the watch last changed this entry.
+    touched_at: Option<Instant>,
+}
+
+struct Record<K> {
+    name: String,
     version: u64,
-    told_at: Instant,
-    /// None once it is gone.
-    object: Option<K>,
+    received_at: Instant,
+    /// `None` is a tombstone.
+    object: Option<Box<K>>,
 }
 
 impl<K> Default for Cache<K> {
     fn default() -> Self {
-        Self { known: HashMap::new(), as_of: 0, listed_at: None, doubted_at: None }
+        Self { entries: HashMap::new(), watches: HashMap::new(), pruned_at: None }
     }
 }
 
-impl<K: Resource + Clone> Cache<K> {
-    /// What was asked for at `at` and is all there is as of `version`, but for what was told meanwhile. What was told
-    /// before counts for nothing, whatever its version: they go back when Kubernetes is restored from a backup.
-    pub(super) fn list(&mut self, at: Instant, version: Option<&str>, objects: Vec<K>) {
-        self.as_of = number(version).unwrap_or_default();
-        self.known.retain(|_, known| known.told_at >= at && known.version > self.as_of);
+impl<K> Default for Entry<K> {
+    fn default() -> Self {
+        Self { records: Vec::new(), list_version: 0, listed_at: None, invalidated_at: None, touched_at: None }
+    }
+}
+
+impl<K: Object> Cache<K> {
+    /// Returns whether [`Self::objects`] can be used without a new list.
+    pub(super) fn is_fresh(&self, scope: Scope<'_>, freshness: Freshness, now: Instant) -> bool {
+        let is_watched = freshness == Freshness::Watched && self.watched_since(scope.namespace).is_some();
+        let Some(entry) = self.entry(scope) else { return is_watched };
+        let is_valid = entry.invalidated_at.is_none() || entry.listed_at > entry.invalidated_at;
+        is_valid && (is_watched || is_within(entry.listed_at, LIST_MAX_AGE, now))
+    }
+
+    pub(super) fn objects(&self, scope: Scope<'_>) -> impl Iterator<Item = &K> {
+        self.entry(scope).into_iter().flat_map(Entry::objects)
+    }
+
+    pub(super) fn objects_in(&self, namespace: &str) -> impl Iterator<Item = &K> {
+        self.entries.get(namespace).into_iter().flat_map(HashMap::values).flat_map(Entry::objects)
+    }
+
+    /// Forces a list before the next read.
+    pub(super) fn invalidate(&mut self, scope: Scope<'_>, now: Instant) {
+        self.entry_mut(scope).invalidate(now);
+    }
+
+    /// Replaces a cluster's objects with a list, but keeps newer changes that arrived after the request was sent.
+    /// Earlier ones are dropped whatever their version, because restoring Kubernetes from a backup lowers versions.
+    pub(super) fn store_list(
+        &mut self,
+        scope: Scope<'_>,
+        version: Option<&str>,
+        objects: Vec<K>,
+        sent_at: Instant,
+        now: Instant,
+    ) {
+        self.prune(now);
+        let (entry, list_version) = (self.entry_mut(scope), parse_version(version).unwrap_or_default());
+        entry.records.retain(|record| record.received_at >= sent_at && record.version > list_version);
         for object in objects {
-            let name = object.name_any();
-            let version = number(object.meta().resource_version.as_deref()).unwrap_or_default();
-            let listed = Known { version, told_at: at, object: Some(lean(object)) };
-            self.known.entry(name).or_insert(listed);
+            if entry.position(&object.name_any()).is_none() {
+                entry.records.push(Record::listed(object, sent_at));
+            }
         }
-        self.listed_at = Some(at);
+        (entry.list_version, entry.listed_at) = (list_version, Some(sent_at));
+        self.finish_request(scope, sent_at, now);
     }
 
-    /// The object is, or was when it went. A watch may be behind the last list, and behind the answer to a write.
-    pub(super) fn tell(&mut self, now: Instant, object: &K, is_there: bool) {
-        let Some(version) = number(object.meta().resource_version.as_deref()) else { return self.doubt(now) };
-        let is_news = match self.known.get(&object.name_any()) {
-            Some(Known { version: known, object: Some(_), .. }) => version >= *known,
-            Some(Known { version: gone, object: None, .. }) => version > *gone,
-            None => version > self.as_of,
+    /// Stores the object that a write returned.
+    pub(super) fn store_response(&mut self, object: &K, sent_at: Instant, now: Instant) {
+        let Some(scope) = scope_of(object) else { return };
+        self.entry_mut(scope).update(object, true, now);
+        self.finish_request(scope, sent_at, now);
+    }
+
+    /// Stores a watch event. `exists` is false for a deletion.
+    pub(super) fn store_event(&mut self, object: &K, exists: bool, now: Instant) {
+        self.prune(now);
+        let Some(scope) = scope_of(object) else { return };
+        let name = object.name_any();
+        if self.entry_mut(scope).position(&name).is_none() {
+            // An edit of its label may have moved the object from another cluster.
+            let entries = self.entries.get_mut(scope.namespace).into_iter().flat_map(HashMap::values_mut);
+            entries.filter(|entry| entry.position(&name).is_some()).for_each(|entry| entry.invalidate(now));
+        }
+        self.entry_mut(scope).update(object, exists, now);
+    }
+
+    /// Starts to collect the initial list of the watch on `namespace`, or on all namespaces.
+    pub(super) fn begin_watch(&mut self, namespace: Option<&str>, now: Instant) {
+        self.watches.insert(namespace.map(str::to_owned), Watch::Listing { since: now, objects: Vec::new() });
+    }
+
+    pub(super) fn add_initial(&mut self, namespace: Option<&str>, object: &K) {
+        if let Some(Watch::Listing { objects, .. }) = self.watches.get_mut(&namespace.map(str::to_owned)) {
+            objects.push(object.clone());
+        }
+    }
+
+    /// Replaces the watched entries with the initial list. An entry that a request changed meanwhile may be older or
+    /// newer than that list, so it is invalidated instead.
+    pub(super) fn finish_initial_list(&mut self, namespace: Option<&str>, now: Instant) {
+        let key = namespace.map(str::to_owned);
+        let Some(Watch::Listing { since, objects }) = self.watches.remove(&key) else { return };
+        for (name, entries) in &mut self.entries {
+            if namespace.is_none_or(|watched| watched == name) {
+                entries.retain(|_, entry| entry.touched_at >= Some(since));
+                entries.values_mut().for_each(|entry| entry.invalidate(now));
+            }
+        }
+        for object in objects {
+            let Some(scope) = scope_of(&object) else { continue };
+            let entry = self.entry_mut(scope);
+            if entry.invalidated_at.is_none() {
+                entry.records.push(Record::listed(object, now));
+            }
+        }
+        self.watches.insert(key, Watch::Running { since: now });
+    }
+
+    /// Makes reads fall back to lists until the watch runs again.
+    pub(super) fn end_watch(&mut self, namespace: Option<&str>) {
+        self.watches.remove(&namespace.map(str::to_owned));
+    }
+
+    /// Forces a list for every cluster that was read before.
+    pub(super) fn invalidate_all(&mut self, now: Instant) {
+        self.entries.values_mut().flat_map(HashMap::values_mut).for_each(|entry| entry.invalidate(now));
+    }
+
+    /// A response that is older than the watch may hold an object whose deletion the watch will never report.
+    fn finish_request(&mut self, scope: Scope<'_>, sent_at: Instant, now: Instant) {
+        if self.watched_since(scope.namespace) > Some(sent_at) {
+            self.invalidate(scope, now);
+        }
+        self.entry_mut(scope).touched_at = Some(now);
+    }
+
+    fn watched_since(&self, namespace: &str) -> Option<Instant> {
+        self.watches.iter().find_map(|(watched, watch)| match watch {
+            Watch::Running { since } if watched.as_ref().is_none_or(|name| name == namespace) => Some(*since),
+            _ => None,
+        })
+    }
+
+    /// Frees old tombstones and the entries of deleted clusters.
+    fn prune(&mut self, now: Instant) {
+        if is_within(self.pruned_at, RETENTION, now) {
+            return;
+        }
+        self.pruned_at = Some(now);
+        let is_recent = |time: Option<Instant>| is_within(time, RETENTION, now);
+        let mut namespaces = std::mem::take(&mut self.entries);
+        namespaces.retain(|namespace, entries| {
+            let is_watched = self.watched_since(namespace).is_some();
+            entries.retain(|_, entry| {
+                entry.records.retain(|record| record.object.is_some() || is_recent(Some(record.received_at)));
+                is_recent(entry.touched_at) || (is_watched && !entry.records.is_empty())
+            });
+            !entries.is_empty()
+        });
+        self.entries = namespaces;
+    }
+
+    fn entry(&self, scope: Scope<'_>) -> Option<&Entry<K>> {
+        self.entries.get(scope.namespace)?.get(scope.cluster)
+    }
+
+    fn entry_mut(&mut self, scope: Scope<'_>) -> &mut Entry<K> {
+        let entries = self.entries.entry(scope.namespace.to_owned()).or_default();
+        entries.entry(scope.cluster.to_owned()).or_default()
+    }
+}
+
+impl<K: Object> Entry<K> {
+    fn objects(&self) -> impl Iterator<Item = &K> {
+        self.records.iter().filter_map(|record| record.object.as_deref())
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.records.iter().position(|record| record.name == name)
+    }
+
+    fn invalidate(&mut self, now: Instant) {
+        (self.invalidated_at, self.touched_at) = (Some(now), Some(now));
+    }
+
+    /// Stores the object or its tombstone, unless a newer state is known.
+    fn update(&mut self, object: &K, exists: bool, now: Instant) {
+        let Some(version) = parse_version(object.meta().resource_version.as_deref()) else {
+            return self.invalidate(now);
         };
-        if is_news {
-            let told = Known { version, told_at: now, object: is_there.then(|| lean(object.clone())) };
-            self.known.insert(object.name_any(), told);
+        let name = object.name_any();
+        let position = self.position(&name);
+        let is_newer = match position.map(|position| &self.records[position]) {
+            Some(Record { version: stored, object: Some(_), .. }) => version >= *stored,
+            Some(Record { version: deleted, object: None, .. }) => version > *deleted,
+            None => version > self.list_version,
+        };
+        if is_newer {
+            let object = exists.then(|| without_managed_fields(object.clone()));
+            self.records.retain(|record| record.name != name);
+            self.records.push(Record { name, version, received_at: now, object });
         }
     }
+}
 
-    /// Something may have happened that nobody has told.
-    pub(super) fn doubt(&mut self, now: Instant) {
-        self.doubted_at = Some(now);
-    }
-
-    /// For whoever looks now the last list has to have been asked for after this moment.
-    pub(super) fn too_old(&self, now: Instant) -> Option<Instant> {
-        now.checked_sub(LIST_EVERY).max(self.doubted_at)
-    }
-
-    pub(super) fn is_listed_after(&self, moment: Option<Instant>) -> bool {
-        self.listed_at > moment
-    }
-
-    /// Nobody has looked for a while.
-    pub(super) fn is_idle(&self, now: Instant) -> bool {
-        !self.is_listed_after(now.checked_sub(LIST_EVERY))
-    }
-
-    /// What `read` makes of those that are there.
-    pub(super) fn read<T>(&self, read: impl Fn(&K) -> Option<T>) -> Vec<T> {
-        self.known.values().filter_map(|known| read(known.object.as_ref()?)).collect()
+impl<K: Object> Record<K> {
+    fn listed(object: K, received_at: Instant) -> Self {
+        let version = parse_version(object.meta().resource_version.as_deref()).unwrap_or_default();
+        Self { name: object.name_any(), version, received_at, object: Some(without_managed_fields(object)) }
     }
 }
 
-/// Who set which field is half of an object, and nobody here reads it.
-fn lean<K: Resource>(mut object: K) -> K {
+fn scope_of<K: Object>(object: &K) -> Option<Scope<'_>> {
+    Some(Scope { namespace: object.meta().namespace.as_deref()?, cluster: object.cluster_name()? })
+}
+
+fn is_within(time: Option<Instant>, age: Duration, now: Instant) -> bool {
+    time.is_some_and(|time| now.saturating_duration_since(time) < age)
+}
+
+fn without_managed_fields<K: Object>(mut object: K) -> Box<K> {
     object.meta_mut().managed_fields = None;
-    object
+    Box::new(object)
 }
 
-/// Kubernetes allows to compare them as numbers since 1.35, and they always were.
-fn number(version: Option<&str>) -> Option<u64> {
+/// Kubernetes guarantees numeric resource versions since 1.35, and earlier releases have them too.
+fn parse_version(version: Option<&str>) -> Option<u64> {
     version?.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use k8s_openapi::api::core::v1::Pod;
-
-    use super::*;
-
-    fn pod(name: &str, version: &str) -> Pod {
-        let mut pod = Pod::default();
-        pod.metadata.name = Some(name.to_owned());
-        pod.metadata.resource_version = Some(version.to_owned());
-        pod
-    }
-
-    fn known(cache: &Cache<Pod>) -> Vec<String> {
-        let all = cache.read(|pod| Some(pod.clone())).into_iter();
-        let mut all: Vec<_> = all
-            .map(|pod| format!("{}@{}", pod.name_any(), pod.resource_version().unwrap_or_default()))
-            .collect();
-        all.sort();
-        all
-    }
-
-    #[test]
-    fn of_a_list_and_what_was_told_the_newer_holds() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
-        cache.list(now, Some("10"), vec![pod("a", "3"), pod("b", "9")]);
-        cache.tell(now, &pod("a", "11"), true);
-        cache.tell(now, &pod("b", "8"), true);
-        cache.tell(now, &pod("c", "12"), true);
-        cache.tell(now, &pod("d", "7"), true);
-        assert_eq!(known(&cache), ["a@11", "b@9", "c@12"], "d went before the list");
-        cache.tell(now, &pod("a", "13"), false);
-        // The answers to writes of before.
-        cache.tell(now, &pod("a", "11"), true);
-        cache.tell(now, &pod("a", "13"), true);
-        assert_eq!(known(&cache), ["b@9", "c@12"]);
-    }
-
-    #[test]
-    fn a_list_holds_but_for_what_was_told_since_it_was_asked_for() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        let mut cache = Cache::default();
-        cache.list(at(0), Some("10"), vec![pod("a", "3"), pod("b", "9")]);
-        cache.tell(at(1), &pod("a", "12"), true);
-        // Asked for in second 2, answered as of 14.
-        cache.tell(at(2), &pod("b", "15"), false);
-        cache.tell(at(2), &pod("c", "16"), true);
-        cache.list(at(2), Some("14"), vec![pod("b", "9"), pod("d", "14")]);
-        assert_eq!(known(&cache), ["c@16", "d@14"]);
-        // Restored from a backup.
-        cache.list(at(3), Some("4"), vec![pod("a", "3")]);
-        cache.tell(at(3), &pod("a", "5"), true);
-        assert_eq!(known(&cache), ["a@5"]);
-    }
-
-    #[test]
-    fn a_list_is_good_until_it_is_old_or_something_may_be_missing() {
-        let mut cache = Cache::<Pod>::default();
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        let is_good = |cache: &Cache<Pod>, now| cache.is_listed_after(cache.too_old(at(now)));
-        assert!(!is_good(&cache, 0), "there is none");
-        cache.list(at(0), Some("7"), Vec::new());
-        assert!(is_good(&cache, 4));
-        assert!(!is_good(&cache, 5));
-        cache.doubt(at(1));
-        assert!(!is_good(&cache, 2));
-        cache.list(at(2), Some("7"), Vec::new());
-        assert!(is_good(&cache, 3));
-        // No number: nobody can say which is the newer.
-        cache.tell(at(3), &pod("a", "seventeen"), true);
-        assert!(!is_good(&cache, 3));
-    }
 }

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use http::{Method, Request, Response};
+use k8s_openapi::api::core::v1::PodStatus;
 use kube::Client;
 use kube::client::Body;
 use kube::runtime::events::Reporter;
@@ -30,6 +32,8 @@ struct Api {
     writes: Arc<Mutex<Vec<(Method, String, Value)>>>,
     /// Writes to this path are not valid.
     refuses: &'static str,
+    /// The initial list of a watch on Pods, which delivers nothing afterward.
+    watched_pods: Vec<Pod>,
 }
 
 impl Api {
@@ -41,19 +45,21 @@ impl Api {
             pod.metadata.uid = Some(format!("uid-of-{name}"));
         }
         change(found.pods.get_mut(&member(1)).expect("it is there"));
-        Api { found, writes: Arc::default(), refuses: "nothing" }
+        Api { found, writes: Arc::default(), refuses: "nothing", watched_pods: Vec::new() }
     }
 
     fn place(&self) -> Kubernetes {
         let (found, writes, refuses) = (self.found.clone(), self.writes.clone(), self.refuses);
+        let watched = json!({ "metadata": { "resourceVersion": "1" }, "items": self.watched_pods });
         let service = tower::service_fn(move |request: Request<Body>| {
-            let (found, writes) = (found.clone(), writes.clone());
+            let (found, writes, watched) = (found.clone(), writes.clone(), watched.clone());
             async move {
                 let (head, body) = request.into_parts();
                 let path = head.uri.path().to_owned();
                 let body = body.collect_bytes().await?;
                 let body: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let answer = match head.method {
+                    Method::GET if path == "/api/v1/pods" => watched,
                     Method::GET => read(&found, &path),
                     _ if path.ends_with(refuses) => {
                         let refusal = json!({ "status": "Failure", "message": INVALID, "code": 422 });
@@ -147,6 +153,26 @@ fn a_pod_that_ended_is_made_again_on_the_same_claim() {
         assert_eq!(writes[0].2["preconditions"]["uid"], "uid-of-db-1");
         assert!(writes[0].2.get("gracePeriodSeconds").is_none(), "{}", writes[0].2);
         assert_eq!(writes[1].2["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"], "db-1");
+    }
+}
+
+#[tokio::test]
+async fn a_step_that_was_planned_from_a_hung_watch_is_checked_against_a_list() {
+    for (phase, is_deleted) in [("Failed", true), ("Pending", false)] {
+        let mut api = formed(Api::with(|_| {}));
+        for pod in api.found.pods.values_mut() {
+            (pod.metadata.namespace, pod.metadata.resource_version) = (Some("prod".into()), Some("1".into()));
+            // Without an address, no member is polled.
+            pod.status = Some(PodStatus { phase: Some("Failed".into()), ..PodStatus::default() });
+            api.watched_pods.push(pod.clone());
+            pod.metadata.resource_version = Some("2".into());
+            pod.status.get_or_insert_default().phase = Some(phase.into());
+        }
+        let place = api.place();
+        place.server.watch::<Pod>(None).take(api.watched_pods.len() + 2).count().await;
+        Reconciler::new(place, Tenure::Unbounded).pass().await.expect("it is reconciled");
+        let writes = api.writes.lock();
+        assert_eq!(writes.iter().any(|(method, ..)| method == Method::DELETE), is_deleted, "{phase}");
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use jiff::{SignedDuration, Timestamp};
@@ -16,6 +17,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt};
 use kvorum_api::{KvorumCluster, KvorumClusterSpec, OnDrain};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use super::causes::scheduler_message;
@@ -66,6 +68,9 @@ pub(super) struct Ground {
     pub(super) hidden: Option<String>,
 }
 
+/// The node that each of a cluster's volumes was bound to when it was last read, by volume name.
+pub(super) type VolumePlaces = Arc<Mutex<BTreeMap<String, Option<Place>>>>;
+
 /// Either what was asked for, or that we may not see it.
 enum Seen<T> {
     Found(T),
@@ -92,9 +97,12 @@ impl Kubernetes {
         let needs_quota = claims.iter().any(|(name, claim)| {
             pods.get(*name).is_some_and(|pod| needs_larger_quota(pod, claim, &cluster.spec))
         });
-        if off || cluster.spec.replacement.on_drain == OnDrain::Migrate || rolls(cluster, pods) || needs_quota
-        {
-            self.nodes(cluster, &claims, &mut ground).await?;
+        let is_steady = !(off || needs_quota || rolls(cluster, pods));
+        if !is_steady || cluster.spec.replacement.on_drain == OnDrain::Migrate {
+            match is_steady.then(|| self.cached_nodes(cluster, &claims)).flatten() {
+                Some(cached) => ground = cached,
+                None => self.nodes(cluster, &claims, &mut ground).await?,
+            }
         }
         let small = claims.values().filter(|claim| is_smaller(claim, &cluster.spec));
         let unbound = claims.iter().filter(|(name, claim)| {
@@ -114,6 +122,25 @@ impl Kubernetes {
         Ok(ground)
     }
 
+    /// Returns the members' nodes without a request, if the node watch shows that all are usable.
+    fn cached_nodes(
+        &self,
+        cluster: &KvorumCluster,
+        claims: &BTreeMap<&MemberName, &PersistentVolumeClaim>,
+    ) -> Option<Ground> {
+        let (mut ground, places) = (Ground::default(), self.volume_places.lock());
+        for (name, claim) in claims {
+            let Some(place) = places.get(claim.spec.as_ref()?.volume_name.as_ref()?)? else { continue };
+            let node = self.server.nodes.find(self.server.client(), place)?;
+            if state(Some(&node), &cluster.spec.pod.tolerations) != Node::Usable {
+                return None;
+            }
+            ground.bound.insert((*name).clone(), place.node.clone());
+            ground.nodes.insert(place.node.clone(), Node::Usable);
+        }
+        Some(ground)
+    }
+
     async fn nodes(
         &self,
         cluster: &KvorumCluster,
@@ -121,13 +148,16 @@ impl Kubernetes {
         ground: &mut Ground,
     ) -> Result<(), PlatformError> {
         let mut places = BTreeSet::new();
+        self.volume_places.lock().clear();
         for (name, claim) in claims {
             let Some(volume) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else {
                 continue;
             };
             match self.get_global::<PersistentVolume>(volume).await? {
-                Seen::Found(volume) => {
-                    let Some(place) = volume.as_ref().and_then(place_of) else { continue };
+                Seen::Found(found) => {
+                    let place = found.as_ref().and_then(place_of);
+                    self.volume_places.lock().insert(volume.to_owned(), place.clone());
+                    let Some(place) = place else { continue };
                     ground.bound.insert((*name).clone(), place.node.clone());
                     places.insert(place);
                 }
@@ -154,10 +184,10 @@ impl Kubernetes {
 
     /// The node with that label, which nearly always is its own name as well. Whoever makes volumes has labels of
     /// its own, and by those it means a name where no node has them.
-    async fn node(&self, Place { label, node }: &Place) -> Result<Seen<Option<KubeNode>>, PlatformError> {
-        let is_it = |found: &KubeNode| found.labels().get(label).is_none_or(|held| held == node);
+    async fn node(&self, place: &Place) -> Result<Seen<Option<KubeNode>>, PlatformError> {
+        let Place { label, node } = place;
         match self.get_global(node).await? {
-            Seen::Found(found) if !found.as_ref().is_some_and(is_it) => {}
+            Seen::Found(found) if !found.as_ref().is_some_and(|found| place.accepts_namesake(found)) => {}
             seen => return Ok(seen),
         }
         let labelled = ListParams::default().labels(&format!("{label}={node}"));
@@ -242,6 +272,13 @@ pub(super) fn holds<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
 pub(super) struct Place {
     pub(super) label: String,
     pub(super) node: String,
+}
+
+impl Place {
+    /// Returns whether the node with this place's name is the right one, which it is unless its label differs.
+    pub(super) fn accepts_namesake(&self, node: &KubeNode) -> bool {
+        node.labels().get(&self.label).is_none_or(|value| *value == self.node)
+    }
 }
 
 /// The one node that a volume can be used on, where it says so.

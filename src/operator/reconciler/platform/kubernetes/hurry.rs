@@ -34,14 +34,13 @@ impl Kubernetes {
             return;
         }
         let starts_on = |pod: &Pod| starts(pod, found.now).then(|| node_of(pod).map(ToOwned::to_owned));
-        // Whoever could not be asked just now is no help in a hurry.
-        let Ok(nodes) = self.server.look(&self.namespace, starts_on).await else { return };
+        let nodes = self.server.scan(&self.namespace, starts_on);
         let beside = |pod: &Pod| nodes.iter().filter(|node| node.as_deref() == node_of(pod)).count();
         for pod in found.pods.values().filter(|pod| is_due(pod, found.now, beside(pod))) {
             let patch =
                 json!({ "metadata": { "uid": pod.uid(), "annotations": { TRIED_AGAIN_AT: found.now } } });
             let name = pod.name_any();
-            match self.server.patch::<Pod>(&self.namespace, &name, &Patch::Merge(&patch)).await {
+            match self.server.patch::<Pod>(self.scope(), &name, &Patch::Merge(&patch)).await {
                 Ok(()) => {}
                 Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {}
                 // It is tried again without us, only later.

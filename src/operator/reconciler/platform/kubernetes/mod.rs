@@ -1,4 +1,4 @@
-//! Members as Pods. Every look is as new as all that was told (`api_server`).
+//! The Kubernetes platform, which runs members as Pods.
 
 mod api_server;
 mod cache;
@@ -13,15 +13,18 @@ mod hurry;
 mod import;
 mod network_policy;
 pub mod news;
+mod node_cache;
 mod observe;
 mod orphan;
 mod perform;
 mod publish;
+mod read;
 mod refusals;
 mod secret_cache;
 mod secrets;
 mod server_clock;
 mod sidecars;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -34,9 +37,11 @@ use kube::Api;
 use kube::runtime::events::Recorder;
 
 pub use self::api_server::{ApiServer, Object};
+use self::cache::{Freshness, Scope};
 pub(crate) use self::publish::kube_event;
 use self::refusals::Refusals;
 pub use self::server_clock::ServerClock;
+pub(crate) use self::watch::watch;
 use super::{Platform, PlatformError, Report, Secret, SecretData};
 use crate::build::Image;
 use crate::import::{JobKind, JobRequest, Jobs};
@@ -46,6 +51,8 @@ use crate::step::{Launch, Step, Surroundings};
 use crate::validate::Validated;
 use kvorum_api::{ImportFailure, KvorumCluster, KvorumClusterStatus};
 
+#[cfg(test)]
+mod cache_tests;
 #[cfg(test)]
 mod calls_tests;
 #[cfg(test)]
@@ -71,6 +78,9 @@ pub struct Kubernetes {
     operator_namespace: String,
     /// Set once no NetworkPolicy is desired and none is left.
     has_no_policies: Arc<AtomicBool>,
+    /// Set once the cluster is bootstrapped and its discovery Pod is gone.
+    is_discovery_over: Arc<AtomicBool>,
+    volume_places: ground::VolumePlaces,
     /// Opened on first use, so a cluster without Secrets needs no access to them.
     secrets: Arc<OnceLock<Arc<secret_cache::SecretCache>>>,
     certificates: cert_manager::ReadyCertificates,
@@ -99,12 +109,11 @@ pub struct Found {
 #[error("{}", .0.message)]
 pub struct Refused(pub Box<kube::core::Status>);
 
-/// What went wrong between us and the API server.
-fn failed(doing: impl Into<String>, error: impl Into<Arc<kube::Error>>) -> PlatformError {
-    let error = error.into();
-    match &*error {
-        kube::Error::Api(status) => PlatformError::new(doing, Refused(status.clone())),
-        _ => PlatformError::new(doing, error),
+/// Wraps the error of a request to the API server.
+fn failed(doing: impl Into<String>, error: kube::Error) -> PlatformError {
+    match error {
+        kube::Error::Api(status) => PlatformError::new(doing, Refused(status)),
+        error => PlatformError::new(doing, error),
     }
 }
 
@@ -122,6 +131,8 @@ impl Kubernetes {
             refused_objects: Refusals::default(),
             operator_namespace: namespace.to_owned(),
             has_no_policies: Arc::default(),
+            is_discovery_over: Arc::default(),
+            volume_places: Arc::default(),
             secrets: Arc::default(),
             certificates: Arc::default(),
         }
@@ -133,6 +144,10 @@ impl Kubernetes {
         let formed = cluster.status.as_ref().filter(|status| status.cluster_id.is_some());
         let held = formed.and_then(|status| status.image.clone());
         Image { name: held.unwrap_or_else(|| self.image.name.clone()), ..self.image.clone() }
+    }
+
+    fn scope(&self) -> Scope<'_> {
+        Scope { namespace: &self.namespace, cluster: &self.name }
     }
 
     fn api<K: Object>(&self) -> Api<K> {
@@ -151,6 +166,10 @@ impl Platform for Kubernetes {
         observed.status.image = is_ours.then(|| self.image_of(&found.cluster).name);
         observed.client_endpoint_ready = Some(endpoints::is_client_service_ready(&found).await);
         Ok((observed, found))
+    }
+
+    async fn is_current(&self, found: &Found) -> Result<bool, PlatformError> {
+        self.matches_api_server(found).await
     }
 
     fn drifted(&self, found: &Found, validated: &Validated, wanted: &Surroundings) -> Vec<String> {
@@ -235,7 +254,7 @@ impl Platform for Kubernetes {
         &self,
         tell: impl FnOnce(&KvorumClusterStatus, Timestamp) -> Report + Send,
     ) -> Result<(), PlatformError> {
-        let cluster = self.cluster().await?;
+        let cluster = self.cluster(Freshness::Watched).await?;
         let report = tell(&cluster.status.clone().unwrap_or_default(), self.server.clock.now());
         publish::make_known(self, &report, &cluster).await
     }

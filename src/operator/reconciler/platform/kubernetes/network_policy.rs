@@ -7,6 +7,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
 use kvorum_api::KvorumCluster;
 
+use super::cache::Freshness;
 use super::drift::Drift;
 use super::{Kubernetes, Object, failed};
 use crate::build::{headless_name, network_policies};
@@ -29,7 +30,7 @@ impl Kubernetes {
         Self { operator_namespace: namespace.to_owned(), ..self }
     }
 
-    /// Lists the policies. A cluster without `spec.networkPolicy` is checked only until none is left.
+    /// Reads the policies. A cluster without `spec.networkPolicy` is checked only until none is left.
     ///
     /// An error is reported as a blocked change, so that missing permissions never stop the repair of members.
     pub(super) async fn read_policies(&self, cluster: &KvorumCluster) -> Policies {
@@ -41,7 +42,7 @@ impl Kubernetes {
         }
         let discovery = cluster.spec.bootstrap.discovery.as_ref().and_then(|method| method.service.as_ref());
         let names = [Some(headless_name(&self.name)), discovery.map(|_| discovery_name(&self.name))];
-        let is_clean = match self.server.of_cluster::<NetworkPolicy>(&self.namespace, &self.name).await {
+        let is_clean = match self.server.read::<NetworkPolicy>(self.scope(), Freshness::Watched).await {
             Ok(listed) => {
                 let managed = listed.into_iter().filter(|policy| names.contains(&policy.metadata.name));
                 policies.live = managed.map(|policy| (policy.name_any(), policy)).collect();
@@ -54,7 +55,7 @@ impl Kubernetes {
                 }
                 false
             }
-            Err(error) => matches!(&*error, kube::Error::Api(status) if status.code == 403),
+            Err(error) => matches!(error, kube::Error::Api(status) if status.code == 403),
         };
         self.has_no_policies.store(is_clean && !is_enabled, Ordering::Relaxed);
         policies

@@ -7,9 +7,8 @@ use k8s_openapi::api::core::v1::{
     ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod, PodStatus,
 };
 use kube::ResourceExt;
-use kvorum_api::KvorumCluster;
 
-use super::{Found, Kubernetes, Object, causes, failed, ground, orphan, sidecars};
+use super::{Found, causes, ground, orphan, sidecars};
 use crate::build::{
     CLUSTER_LABEL, DISCOVERY, HOLDS, MEMBER, REQUESTED_CLASS, SETTINGS, addressing, led_away_since, mark_of,
 };
@@ -41,71 +40,6 @@ pub(super) const HOPELESS: &[&str] = &[
 
 /// A Pod that its node does not take is made again no sooner.
 const NOT_TAKEN_FOR: SignedDuration = SignedDuration::from_secs(10);
-
-impl Kubernetes {
-    /// All objects of the cluster, or an error: what could not be read is not absent.
-    pub(super) async fn look(&self) -> Result<Found, PlatformError> {
-        let (cluster, mut pods, claims, mut services, budgets) = tokio::try_join!(
-            self.cluster(),
-            self.list("list Pods"),
-            self.list("list PVCs"),
-            self.list("list Services"),
-            self.list("list PodDisruptionBudgets"),
-        )?;
-        if cluster.metadata.deletion_timestamp.is_some() {
-            // `orphan::is_orphaning` needs dependents that are at least as recent as the cluster.
-            (pods, services) = tokio::try_join!(self.relist("list Pods"), self.relist("list Services"))?;
-        }
-        // It has no label of the cluster, for the members' Services would take it for one.
-        let discovery = match cluster.spec.bootstrap.discovery.as_ref().and_then(|way| way.service.as_ref()) {
-            Some(_) => {
-                let read = self.api::<Pod>().get_opt(&discovery_name(&self.name)).await;
-                read.map_err(|error| failed("read the discovery service", error))?
-            }
-            None => None,
-        };
-        let (pods, claims) = (self.by_member(pods), self.by_member(claims));
-        Ok(Found {
-            now: self.server.clock.now(),
-            ground: self.ground(&cluster, &pods, &claims).await?,
-            policies: self.read_policies(&cluster).await,
-            refused: self.refused_objects.standing(),
-            cluster,
-            discovery,
-            pods,
-            claims,
-            services: by_name(services),
-            budgets: by_name(budgets),
-        })
-    }
-
-    /// The resource itself.
-    pub(super) async fn cluster(&self) -> Result<KvorumCluster, PlatformError> {
-        let read = self.server.cluster(&self.namespace, &self.name).await;
-        read.map_err(|error| failed("read the KvorumCluster", error))
-    }
-
-    async fn list<K: Object>(&self, doing: &str) -> Result<Vec<K>, PlatformError> {
-        let read = self.server.of_cluster(&self.namespace, &self.name).await;
-        read.map_err(|error| failed(doing, error))
-    }
-
-    async fn relist<K: Object>(&self, doing: &str) -> Result<Vec<K>, PlatformError> {
-        self.server.doubt::<K>(&self.namespace);
-        self.list(doing).await
-    }
-
-    /// What carries our label and is not named like a member was not made by us, and is not ours to judge.
-    fn by_member<K: ResourceExt>(&self, objects: Vec<K>) -> BTreeMap<MemberName, K> {
-        let named =
-            objects.into_iter().map(|object| (MemberName::parse(&self.name, &object.name_any()), object));
-        named.filter_map(|(name, object)| Some((name?, object))).collect()
-    }
-}
-
-fn by_name<K: ResourceExt>(objects: Vec<K>) -> BTreeMap<String, K> {
-    objects.into_iter().map(|object| (object.name_any(), object)).collect()
-}
 
 /// Everything but the members' answers.
 pub(super) fn observed(found: &Found) -> Result<Observed, PlatformError> {

@@ -47,7 +47,7 @@ impl Kubernetes {
         if live.uid() == uid && live.metadata.deletion_timestamp.is_none() {
             return Ok(());
         }
-        self.server.doubt::<KvorumCluster>(&self.namespace);
+        self.server.invalidate::<KvorumCluster>(self.scope());
         Err(PlatformError::new("update owned resources", "the KvorumCluster is being deleted"))
     }
 }

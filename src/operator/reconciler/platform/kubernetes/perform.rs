@@ -362,7 +362,7 @@ impl Kubernetes {
         if is_there {
             return self.apply::<K>(&name, object, doing).await;
         }
-        match self.server.make(&self.namespace, &name, object).await {
+        match self.server.apply_new(self.scope(), &name, object).await {
             Err(kube::Error::Api(status)) if status.is_conflict() => Err(PlatformError::new(
                 format!("create {}", K::kind(&())),
                 Taken { object: format!("{} {name}", K::kind(&())) },
@@ -386,7 +386,7 @@ impl Kubernetes {
         patch: &Patch<impl Serialize + Debug>,
         doing: impl Into<String>,
     ) -> Result<(), PlatformError> {
-        let answer = self.server.patch::<K>(&self.namespace, name, patch).await;
+        let answer = self.server.patch::<K>(self.scope(), name, patch).await;
         answer.map_err(|error| failed(doing, error))
     }
 
@@ -421,7 +421,7 @@ impl Kubernetes {
         what: String,
         ours: impl Fn(&K) -> bool,
     ) -> Result<(), PlatformError> {
-        let error = match self.server.create(&self.namespace, object).await {
+        let error = match self.server.create(self.scope(), object).await {
             Ok(()) => return Ok(()),
             Err(kube::Error::Api(status)) if status.is_already_exists() => {
                 let held = self.api::<K>().get_opt(&object.name_any()).await;
@@ -458,13 +458,10 @@ impl Kubernetes {
         let this = Preconditions { uid: object.uid(), resource_version };
         let answer =
             self.api::<K>().delete(&object.name_any(), &DeleteParams::default().preconditions(this)).await;
-        // What has no finalizer and no grace is gone at once, and its last version with it.
-        self.server.doubt::<K>(&self.namespace);
+        // The response does not say whether the object is gone or only terminating.
+        self.server.invalidate::<K>(self.scope());
         match answer {
-            Ok(going) => {
-                going.map_left(|object| self.server.told(&object, true));
-                Ok(())
-            }
+            Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
             Err(error) => Err(failed(doing, error)),
         }

@@ -1,7 +1,7 @@
 //! A read-through cache for the Secrets that clusters refer to.
 //!
 //! The first read in a namespace starts a metadata-only watch there, which evicts changed Secrets and triggers
-//! reconciles. The data of other Secrets never reaches the operator, and a steady cluster causes almost no reads.
+//! reconciles. The data of other Secrets never reaches the operator, and a steady cluster causes no reads.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
@@ -10,15 +10,16 @@ use std::time::{Duration, Instant};
 use futures::{Stream, StreamExt};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
-use kube::runtime::WatchStreamExt;
-use kube::runtime::watcher::{self, Event, watcher};
+use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt};
 use parking_lot::Mutex;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Bounds staleness if a watch hangs, and how long an unused Secret stays in memory.
-const MAX_AGE: Duration = Duration::from_secs(300);
+use super::watch::watch;
+
+/// A Secret that is not read for this long is freed.
+const MAX_IDLE: Duration = Duration::from_secs(300);
 
 /// The caches of all namespaces.
 pub(super) struct SecretCaches {
@@ -41,7 +42,8 @@ impl SecretCaches {
             return cache;
         }
         let entries = Arc::default();
-        let watch = watch(client.clone(), namespace.to_owned(), Arc::clone(&entries), self.changes.clone());
+        let watch =
+            evict_changed(client.clone(), namespace.to_owned(), Arc::clone(&entries), self.changes.clone());
         let _watch = AbortOnDropHandle::new(tokio::spawn(watch));
         let cache = Arc::new(SecretCache { api: Api::namespaced(client, namespace), entries, _watch });
         namespaces.retain(|_, cache| cache.strong_count() > 0);
@@ -69,23 +71,25 @@ impl SecretCaches {
     }
 }
 
-async fn watch(
+async fn evict_changed(
     client: Client,
     namespace: String,
     entries: Arc<Mutex<Entries>>,
     changes: broadcast::Sender<(String, String)>,
 ) {
     let api = Api::<PartialObjectMeta<Secret>>::namespaced(client, &namespace);
-    let mut events = watcher(api, watcher::Config::default()).default_backoff().boxed();
+    let mut events = watch(api, None).boxed();
     while let Some(event) = events.next().await {
         let readers = match event {
             Ok(Event::Apply(secret)) => entries.lock().evict(&secret.name_any(), secret.resource_version()),
             Ok(Event::Delete(secret)) => entries.lock().evict(&secret.name_any(), None),
             Ok(Event::Init | Event::InitApply(_)) => continue,
-            Ok(Event::InitDone) => entries.lock().0.drain().flat_map(|(_, entry)| entry.readers).collect(),
+            Ok(Event::InitDone) => {
+                entries.lock().by_name.drain().flat_map(|(_, entry)| entry.readers).collect()
+            }
             Err(error) => {
                 tracing::warn!(namespace, %error, "failed to watch Secrets");
-                entries.lock().0.clear();
+                entries.lock().by_name.clear();
                 continue;
             }
         };
@@ -119,30 +123,38 @@ impl SecretCache {
 type Slot = Arc<tokio::sync::OnceCell<Option<Secret>>>;
 
 #[derive(Default)]
-struct Entries(HashMap<String, Entry>);
+struct Entries {
+    by_name: HashMap<String, Entry>,
+    pruned_at: Option<Instant>,
+}
 
 struct Entry {
     slot: Slot,
-    created: Instant,
+    read_at: Instant,
     readers: BTreeSet<String>,
 }
 
 impl Entries {
     fn slot(&mut self, cluster: &str, name: &str, now: Instant) -> Slot {
-        self.0.retain(|_, entry| now.duration_since(entry.created) < MAX_AGE);
-        let empty = || Entry { slot: Slot::default(), created: now, readers: BTreeSet::new() };
-        let entry = self.0.entry(name.to_owned()).or_insert_with(empty);
+        let is_recent = |time: Instant| now.duration_since(time) < MAX_IDLE;
+        if !self.pruned_at.is_some_and(is_recent) {
+            self.by_name.retain(|_, entry| is_recent(entry.read_at));
+            self.pruned_at = Some(now);
+        }
+        let empty = || Entry { slot: Slot::default(), read_at: now, readers: BTreeSet::new() };
+        let entry = self.by_name.entry(name.to_owned()).or_insert_with(empty);
+        entry.read_at = now;
         entry.readers.insert(cluster.to_owned());
         Arc::clone(&entry.slot)
     }
 
     /// Evicts a Secret unless it is cached at `version`, and returns the clusters that read it.
     fn evict(&mut self, name: &str, version: Option<String>) -> BTreeSet<String> {
-        let cached = self.0.get(name).and_then(|entry| entry.slot.get()?.as_ref()?.resource_version());
+        let cached = self.by_name.get(name).and_then(|entry| entry.slot.get()?.as_ref()?.resource_version());
         if version.is_some() && version == cached {
             return BTreeSet::new();
         }
-        self.0.remove(name).map(|entry| entry.readers).unwrap_or_default()
+        self.by_name.remove(name).map(|entry| entry.readers).unwrap_or_default()
     }
 }
 
@@ -151,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_cached_until_it_changes_or_ages() {
+    fn a_secret_is_cached_until_it_changes_or_is_unused() {
         let (mut entries, now) = (Entries::default(), Instant::now());
         let mut secret = Secret::default();
         secret.metadata.resource_version = Some("7".into());
@@ -164,6 +176,9 @@ mod tests {
         assert_eq!(entries.slot("queue", "tls", now).get(), Some(&Some(secret)));
         assert_eq!(entries.evict("tls", None).len(), 2);
         entries.slot("db", "tls", now).set(None).expect("a deletion evicts");
-        assert!(entries.slot("db", "tls", now + MAX_AGE).get().is_none());
+        for halves in 1..=4 {
+            assert!(entries.slot("db", "tls", now + MAX_IDLE / 2 * halves).get().is_some());
+        }
+        assert!(entries.slot("db", "tls", now + MAX_IDLE * 3).get().is_none());
     }
 }

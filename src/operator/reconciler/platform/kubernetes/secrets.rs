@@ -7,6 +7,7 @@ use kube::api::{DeleteParams, ObjectMeta, Patch, Preconditions};
 use serde_json::json;
 
 use super::api_server::post_params;
+use super::cache::Freshness;
 use super::secret_cache::SecretCache;
 use super::{Kubernetes, failed};
 use crate::build::{self, CLUSTER_LABEL};
@@ -129,11 +130,11 @@ impl Kubernetes {
                 .filter_map(|volume| volume.secret.as_ref()?.secret_name.as_ref())
                 .any(|name| name == secret)
         };
-        let pods = self.server.of_cluster::<Pod>(&self.namespace, &self.name).await.unwrap_or_default();
+        let pods = self.server.read::<Pod>(self.scope(), Freshness::Watched).await.unwrap_or_default();
         let names: Vec<_> = pods.iter().filter(mounts_it).map(ResourceExt::name_any).collect();
         let patch = Patch::Merge(json!({ "metadata": { "annotations": { SECRET_VERSION: version } } }));
         for pod in names {
-            if let Err(error) = self.server.patch::<Pod>(&self.namespace, &pod, &patch).await {
+            if let Err(error) = self.server.patch::<Pod>(self.scope(), &pod, &patch).await {
                 tracing::debug!(namespace = self.namespace, pod, %error, "failed to request a volume refresh");
             }
         }

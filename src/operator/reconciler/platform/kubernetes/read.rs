@@ -1,0 +1,120 @@
+//! Reads the objects of one cluster.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
+use kvorum_api::KvorumCluster;
+
+use super::cache::Freshness;
+use super::{Found, Kubernetes, Object, failed};
+use crate::names::{MemberName, discovery_name};
+use crate::platform::PlatformError;
+
+/// The objects that a cluster's members need.
+struct Dependents {
+    pods: BTreeMap<MemberName, Pod>,
+    claims: BTreeMap<MemberName, PersistentVolumeClaim>,
+    services: BTreeMap<String, Service>,
+    budgets: BTreeMap<String, PodDisruptionBudget>,
+}
+
+impl Kubernetes {
+    /// Returns all objects of the cluster. It fails if one cannot be read, because it would look deleted.
+    pub(super) async fn look(&self) -> Result<Found, PlatformError> {
+        let cluster = self.cluster(Freshness::Watched).await?;
+        if cluster.metadata.deletion_timestamp.is_some() {
+            // `orphan::is_orphaning` and the removal of the finalizer need dependents that are as recent as the cluster.
+            self.server.invalidate::<Pod>(self.scope());
+            self.server.invalidate::<PersistentVolumeClaim>(self.scope());
+            self.server.invalidate::<Service>(self.scope());
+        }
+        let Dependents { pods, claims, services, budgets } = self.dependents(Freshness::Watched).await?;
+        Ok(Found {
+            discovery: self.discovery_pod(&cluster, &services).await?,
+            now: self.server.clock.now(),
+            ground: self.ground(&cluster, &pods, &claims).await?,
+            policies: self.read_policies(&cluster).await,
+            refused: self.refused_objects.standing(),
+            cluster,
+            pods,
+            claims,
+            services,
+            budgets,
+        })
+    }
+
+    /// Compares `found` with recent lists, which also updates the cache.
+    pub(super) async fn matches_api_server(&self, found: &Found) -> Result<bool, PlatformError> {
+        let (cluster, listed) =
+            tokio::try_join!(self.cluster(Freshness::Listed), self.dependents(Freshness::Listed))?;
+        Ok(cluster.resource_version() == found.cluster.resource_version()
+            && have_same_versions(&listed.pods, &found.pods)
+            && have_same_versions(&listed.claims, &found.claims)
+            && have_same_versions(&listed.services, &found.services)
+            && have_same_versions(&listed.budgets, &found.budgets))
+    }
+
+    pub(super) async fn cluster(&self, freshness: Freshness) -> Result<KvorumCluster, PlatformError> {
+        let read = self.server.cluster(self.scope(), freshness).await;
+        read.map_err(|error| failed("read the KvorumCluster", error))
+    }
+
+    async fn dependents(&self, freshness: Freshness) -> Result<Dependents, PlatformError> {
+        let (pods, claims, services, budgets) = tokio::try_join!(
+            self.read("list Pods", freshness),
+            self.read("list PVCs", freshness),
+            self.read("list Services", freshness),
+            self.read("list PodDisruptionBudgets", freshness),
+        )?;
+        Ok(Dependents {
+            pods: self.by_member(pods),
+            claims: self.by_member(claims),
+            services: by_name(services),
+            budgets: by_name(budgets),
+        })
+    }
+
+    async fn read<K: Object>(&self, doing: &str, freshness: Freshness) -> Result<Vec<K>, PlatformError> {
+        self.server.read(self.scope(), freshness).await.map_err(|error| failed(doing, error))
+    }
+
+    /// The discovery Pod is not cached. It lacks the cluster's label, so that the members' Services do not select it.
+    async fn discovery_pod(
+        &self,
+        cluster: &KvorumCluster,
+        services: &BTreeMap<String, Service>,
+    ) -> Result<Option<Pod>, PlatformError> {
+        if cluster.spec.bootstrap.discovery.as_ref().is_none_or(|discovery| discovery.service.is_none()) {
+            return Ok(None);
+        }
+        let name = discovery_name(&self.name);
+        let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
+        let is_unused = is_bootstrapped && !services.contains_key(&name);
+        if is_unused && self.is_discovery_over.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let pod = self.api::<Pod>().get_opt(&name).await;
+        let pod = pod.map_err(|error| failed("read the discovery service", error))?;
+        self.is_discovery_over.store(is_unused && pod.is_none(), Ordering::Relaxed);
+        Ok(pod)
+    }
+
+    /// Ignores objects that have the cluster's label but are not named like a member.
+    fn by_member<K: ResourceExt>(&self, objects: Vec<K>) -> BTreeMap<MemberName, K> {
+        let named =
+            objects.into_iter().map(|object| (MemberName::parse(&self.name, &object.name_any()), object));
+        named.filter_map(|(name, object)| Some((name?, object))).collect()
+    }
+}
+
+fn by_name<K: ResourceExt>(objects: Vec<K>) -> BTreeMap<String, K> {
+    objects.into_iter().map(|object| (object.name_any(), object)).collect()
+}
+
+fn have_same_versions<N: Eq, K: ResourceExt>(left: &BTreeMap<N, K>, right: &BTreeMap<N, K>) -> bool {
+    left.keys().eq(right.keys())
+        && left.values().map(K::resource_version).eq(right.values().map(K::resource_version))
+}
