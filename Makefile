@@ -30,13 +30,13 @@ KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platfor
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples availability faults memory crash migration stores \
-                 dist $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 dist fleet $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 
 .PHONY: help build demo test test-long test-differential explore mutants verify fix generate images bench figures \
-        dist push test-kube-external \
+        dist push fleet test-kube-external \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
@@ -97,6 +97,10 @@ long-dist:
 	tests/dist/archive.sh $(BIN)
 	tests/dist/registry.sh $(BIN)
 	tests/dist/cargo-install.sh
+
+long-fleet:
+	tests/tools/install.sh fleet
+	KVORUM_FLEET_SIZES=40 cargo test $(BUILD) --test fleet
 
 long-memory: build
 	tests/tools/install.sh faults
@@ -216,8 +220,13 @@ test-kube-external: ## run the scenarios that need no node access on the cluster
 
 figures: ## benchmark the operator on Kubernetes and update docs/benchmarks.md (needs root)
 	$(prepare-kube)
-	KVORUM_KUBE_VOLUMES=60 KVORUM_FIGURES=docs/benchmarks.md KVORUM_IMAGES=$(TEST_IMAGES) \
-	  cargo test $(BUILD) --test kube -- figures crowd
+	KVORUM_FIGURES=docs/benchmarks.md KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- figures
+
+# Only the programs need the release profile, so the driver shares its build with `make test`.
+fleet: build ## benchmark one operator with up to 1,000 clusters and update docs/benchmarks.md; SIZES="1 100"
+	tests/tools/install.sh fleet
+	KVORUM_FLEET_SIZES="$(or $(SIZES),1 100 1000)" KVORUM_FIGURES=docs/benchmarks.md \
+	  KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test fleet
 
 tools: ## install the etcd programs that the tests compare Kvorum with
 	tests/tools/install.sh etcd

@@ -6,9 +6,7 @@ use anyhow::{Result, ensure};
 
 use crate::bench::Bench;
 use crate::scenes::{self, Scene};
-use crate::{
-    births, crowd, failures, figures, mishaps, mistakes, operators, recovery, upgrade, walk_through,
-};
+use crate::{births, failures, figures, mishaps, mistakes, operators, recovery, upgrade, walk_through};
 
 /// The part, name and function of each scenario, in running order. `.ci/run` runs the part `ci`, and
 /// `make test-long PART=kube-NAME` runs each of the others.
@@ -101,7 +99,7 @@ pub(crate) struct Selection {
 pub(crate) const UPGRADE: &str = "upgrade";
 
 /// `make figures` selects these by name.
-const BENCHMARKS: &[(&str, Scene)] = &[("figures", figures::figures), ("crowd", crowd::crowd)];
+const BENCHMARKS: &[(&str, Scene)] = &[("figures", figures::figures)];
 
 /// Returns the scenarios with the given names or parts. No argument selects all but the upgrade and the benchmarks.
 pub(crate) fn select(arguments: &[String]) -> Result<Selection> {

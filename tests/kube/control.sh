@@ -52,20 +52,19 @@ start_apiserver() {
     --service-account-issuer https://kubernetes.default.svc \
     --service-account-key-file "$state/pki/service-accounts.key" \
     --service-account-signing-key-file "$state/pki/service-accounts.key" \
-    --audit-policy-file "$state/audit.yaml" --audit-log-path "$state/log/audit.log"
+    --audit-policy-file "$state/audit.yaml" --audit-log-path "$state/log/audit.log" --audit-log-maxsize 2000
   wait_for 60 "API server ready" kubectl get --raw /readyz
 }
 
-# What the operator writes, for tests that ask how much that is.
+# Records the operator's requests for audit.rs.
 audit_policy() {
   cat <<END
 apiVersion: audit.k8s.io/v1
 kind: Policy
-omitStages: [RequestReceived]
+omitStages: [RequestReceived, ResponseStarted]
 rules:
   - level: Metadata
     userGroups: ["system:serviceaccounts:kvorum-system"]
-    verbs: [create, update, patch, delete, deletecollection]
   - level: None
 END
 }

@@ -142,20 +142,6 @@ pub(crate) fn on_first_node<T>(bench: &Bench, done: impl FnOnce() -> Result<T>) 
     Ok(outcome)
 }
 
-/// While there is no other node than the first, and the cluster under test hibernates.
-pub(crate) fn on_one_node<T>(stage: &Stage, done: impl FnOnce() -> Result<T>) -> Result<T> {
-    let alone = || {
-        OTHER_NODES.iter().try_for_each(|node| machine(stage, "stop", node))?;
-        let outcome = done()?;
-        for node in OTHER_NODES {
-            machine(stage, "start", node)?;
-            is_back(stage, node)?;
-        }
-        Ok(outcome)
-    };
-    stage.asleep(|| on_first_node(stage.bench, alone))
-}
-
 fn are_gone(stage: &Stage) -> Result<()> {
     let gone = || Ok(stage.objects("pods")?.len() == 3);
     stage.bench.wait("nothing is left of who was replaced", STEP, gone)

@@ -12,11 +12,11 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::bench::Bench;
-use crate::crowd::start_bare_pods;
 use crate::failures::on_first_node;
 use crate::operators;
 use crate::recovery::Lost;
-use crate::scenes::{STEP, Stage, endpoint, is_ready, text};
+use crate::report::{median_and_worst, publish};
+use crate::scenes::{STEP, Stage, condition, endpoint, is_ready, text};
 use crate::writers::{Client, put};
 
 /// Each case is measured so often.
@@ -35,9 +35,6 @@ const WRITE_WITHIN: Duration = Duration::from_millis(500);
 /// Between two writes of one client: gaps below it are not seen.
 const WRITE_EVERY: Duration = Duration::from_millis(10);
 
-const BEGIN_MARKER: &str = "<!-- generated: operator -->\n";
-const END_MARKER: &str = "<!-- end of generated: operator -->";
-
 const HEAD: &str = "\
 The operator runs as a Pod, images are preloaded, and two clients and `etcdctl` write continuously.
 *Ready* is the cluster's `Ready` condition.
@@ -47,6 +44,20 @@ that stays. The other reconnects through the Service for each write. Rounds that
 
 | Operation | Median, s | Worst, s | Gap, kept connection, s | Gap, new connections, s |
 |---|--:|--:|--:|--:|
+";
+
+const UNRELATED: [&str; 2] = ["unrelated-0", "unrelated-1"];
+
+const UNRELATED_POD: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME}
+spec:
+  securityContext: {runAsNonRoot: true, runAsUser: 65532, seccompProfile: {type: RuntimeDefault}}
+  containers:
+  - name: sleep
+    image: localhost/busybox:1
+    securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
 ";
 
 /// One round of one case.
@@ -105,30 +116,8 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
     add("Plan confirmed, until three members", three);
     add("Create three members without Kubernetes", rounds(|| form_local(stage))?);
     let _ = writeln!(table, "\nOperator memory with one cluster: {memory:.0} MiB.");
-    publish(stage.bench, &table, Mode::Replace)
-}
-
-/// What [`publish`] does with the existing generated text.
-#[derive(Clone, Copy)]
-pub(crate) enum Mode {
-    Replace,
-    Append,
-}
-
-/// Prints `text`. If `KVORUM_FIGURES` names a page, also writes it between the markers of that page.
-pub(crate) fn publish(bench: &Bench, text: &str, mode: Mode) -> Result<()> {
-    bench.say(text);
-    let Ok(name) = std::env::var("KVORUM_FIGURES") else { return Ok(()) };
-    let path = bench.path(&name);
-    let page = std::fs::read_to_string(&path).with_context(|| format!("read {name}"))?;
-    let missing = || format!("{name} has no generated section: add the lines\n{BEGIN_MARKER}{END_MARKER}");
-    let (before, rest) = page.split_once(BEGIN_MARKER).with_context(missing)?;
-    let (section, after) = rest.split_once(END_MARKER).with_context(missing)?;
-    let kept = match mode {
-        Mode::Replace => "",
-        Mode::Append => section,
-    };
-    Ok(std::fs::write(path, [before, BEGIN_MARKER, kept, text, END_MARKER, after].concat())?)
+    stage.bench.say(&table);
+    publish("operator", &table)
 }
 
 fn rounds(mut one: impl FnMut() -> Result<Round>) -> Result<Vec<Round>> {
@@ -145,15 +134,8 @@ fn row(case: &str, rounds: &[Round]) -> String {
     format!("| {case} | {median:.1} | {worst:.1} | {kept} | {fresh} |\n")
 }
 
-/// In seconds; of an even number the median is between the two in the middle.
-pub(crate) fn median_and_worst(mut took: Vec<Duration>) -> [f64; 2] {
-    took.sort();
-    let count = took.len();
-    [(took[(count - 1) / 2] + took[count / 2]) / 2, took[count - 1]].map(|took| took.as_secs_f64())
-}
-
 /// How long it takes until it is so.
-pub(crate) fn timed(what: &str, mut ask: impl FnMut() -> Result<bool>) -> Result<Duration> {
+fn timed(what: &str, mut ask: impl FnMut() -> Result<bool>) -> Result<Duration> {
     let begun = Instant::now();
     loop {
         let last = match ask() {
@@ -229,10 +211,17 @@ fn lose_claim(stage: &Stage, probe: &Probe) -> Result<Round> {
     Ok(Round { took, gaps: Some(probe.gaps()) })
 }
 
-/// What the other cases share with any use of the machine.
+/// Starts and stops two unrelated Pods, to show the gaps that any load on the machine causes.
 fn leave_alone(stage: &Stage, probe: &Probe) -> Result<Round> {
     probe.keep_to(&stage.address(&members(stage)?[0])?);
-    let took = start_bare_pods(stage.bench, 2)?;
+    let (bench, start) = (stage.bench, Instant::now());
+    for name in UNRELATED {
+        bench.apply(&UNRELATED_POD.replace("NAME", name))?;
+    }
+    let is_pod_ready = |name: &str| Ok(condition(&bench.api.get("pods", name)?, "Ready")["status"] == "True");
+    UNRELATED.iter().try_for_each(|name| timed("the Pod is ready", || is_pod_ready(name)).map(drop))?;
+    let took = start.elapsed();
+    bench.kubectl(&[&["delete", "pods", "--now"], &UNRELATED[..]].concat())?;
     Ok(Round { took, gaps: Some(probe.gaps()) })
 }
 

@@ -6,6 +6,7 @@
 #![expect(clippy::disallowed_methods, reason = "scenarios block their own threads while they wait")]
 
 mod api;
+mod audit;
 mod auth;
 mod backups;
 mod bench;
@@ -14,7 +15,6 @@ mod catalog;
 #[path = "../common/clocks.rs"]
 mod clocks;
 mod cluster;
-mod crowd;
 mod external;
 mod failures;
 mod figures;
@@ -31,6 +31,8 @@ mod plugin;
 mod production;
 mod prometheus;
 mod recovery;
+#[path = "../common/report.rs"]
+mod report;
 mod restores;
 mod scenes;
 mod tls;

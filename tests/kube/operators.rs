@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use kvorum::client::{Client, Timeouts};
 use tokio::runtime::Handle;
 
+use crate::audit::{AuditLog, Request};
 use crate::bench::{Bench, OF_OPERATOR, SYSTEM};
 use crate::scenes::{STEP, Stage, scale_in};
 
@@ -167,11 +168,30 @@ fn process_of(pod: &str) -> Result<String> {
     anyhow::bail!("no process of {pod} on this machine")
 }
 
-/// How often this Pod wrote so far, its Lease aside, as the API server recorded it.
+/// Counts the writes of an operator Pod, except for its Lease.
 fn writes_of(bench: &Bench, pod: &str) -> Result<usize> {
-    let path = bench.kubeconfig().with_file_name("log").join("audit.log");
-    let text = fs::read_to_string(&path).with_context(|| format!("{}", path.display()))?;
-    let by_it = format!(r#""authentication.kubernetes.io/pod-name":["{pod}"]"#);
-    let counts = |line: &&str| line.contains(&by_it) && !line.contains(r#""resource":"leases""#);
-    Ok(text.lines().filter(counts).count())
+    let requests = audit_log(bench)?.new_requests()?;
+    Ok(requests
+        .iter()
+        .filter(|request| request.pod == pod && request.is_write() && !request.is_routine())
+        .count())
+}
+
+/// Waits for more than one health check interval in which the operator only watches and renews its Lease.
+pub(crate) fn wait_until_idle(bench: &Bench) -> Result<()> {
+    if bench.is_external {
+        return Ok(());
+    }
+    bench.wait("the operator serves all clusters from its caches", STEP, || {
+        let mut log = audit_log(bench)?.follow()?;
+        std::thread::sleep(Duration::from_secs(12));
+        let (routine, others): (Vec<_>, Vec<_>) =
+            log.new_requests()?.into_iter().partition(Request::is_routine);
+        ensure!(others.is_empty(), "{:?}", others.iter().map(Request::to_string).collect::<Vec<_>>());
+        Ok(!routine.is_empty())
+    })
+}
+
+fn audit_log(bench: &Bench) -> Result<AuditLog> {
+    AuditLog::open(bench.kubeconfig().parent().context("the kubeconfig is in the state directory")?)
 }

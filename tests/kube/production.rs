@@ -35,6 +35,7 @@ pub(crate) fn sample(bench: &'static Bench) -> Result<()> {
     })?;
     let admitted = bench.api.list("pods", "kvorum.dev/helper-for=production")?;
     ensure!(!admitted.is_empty(), "the archiver lacks the label that the NetworkPolicy admits");
+    crate::operators::wait_until_idle(bench)?;
 
     bench.kubectl(&["delete", "kvbs/production", "secret/s3-credentials"])?;
     bench.kubectl(&["delete", "kvorumbackups", "--all"])?;

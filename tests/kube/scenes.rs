@@ -263,7 +263,7 @@ pub(crate) fn steady(stage: &Stage) -> Result<()> {
     let moved: Vec<_> = after.iter().filter(|now| !before.contains(now)).collect();
     ensure!(moved.is_empty(), "written although nothing was to do: {moved:?}");
     stage.bench.say("20 s without a write");
-    Ok(())
+    crate::operators::wait_until_idle(stage.bench)
 }
 
 /// Of each new member people can read when and why it came.

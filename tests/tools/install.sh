@@ -8,6 +8,7 @@
 #   install.sh helm         helm and CoreDNS only
 #   install.sh prometheus   Prometheus and promtool
 #   install.sh kube-clients Kubernetes, helm and etcd 3.7, without the container packages
+#   install.sh fleet        the Kubernetes programs (needs root if curl, ip or openssl is missing)
 #   install.sh push         helm and skopeo (needs root if skopeo is missing)
 #   install.sh dist         helm, skopeo and docker-registry (needs root if skopeo, jq or ip is missing)
 #   install.sh lint         shellcheck and cargo-deny
@@ -34,7 +35,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples) ;;
     benchmark | cert-manager | prometheus | go | kvorum-0.1) ;;
-    kube-clients | push | dist) ;;
+    kube-clients | fleet | push | dist) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
 
@@ -53,6 +54,7 @@ main() {
     stores) need_programs curl npm; install_seaweedfs; install_parts azurite ;;
     helm) install_parts addons ;;
     kube-clients) need_programs curl; install_parts etcd kube addons ;;
+    fleet) need_programs curl ip:iproute2 openssl; install_parts kube ;;
     push) need_programs skopeo; install_parts addons ;;
     dist) need_programs skopeo jq ip:iproute2; install_parts addons registry ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
