@@ -7,6 +7,15 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// Label of every object of a cluster; its value is the cluster's name.
 pub const CLUSTER_LABEL: &str = "kvorum.dev/cluster";
 
+/// The label of a member's Pod and PVC. Its value is the member's name.
+pub const MEMBER_LABEL: &str = "kvorum.dev/member";
+
+/// The label with the name of the cluster that a helper Pod connects to. The NetworkPolicy admits these Pods.
+pub const HELPER_LABEL: &str = "kvorum.dev/helper-for";
+
+/// The name of the server's container in a member's Pod.
+pub const MEMBER_CONTAINER: &str = "member";
+
 /// The selector of everything that belongs to the cluster, as `kubectl --selector` takes it.
 pub fn selector(cluster: &str) -> String {
     format!("{CLUSTER_LABEL}={cluster}")
@@ -76,6 +85,9 @@ pub const CLIENT_PORT: u16 = 2379;
 
 /// The port of a member that its peers use, under a Service.
 pub const PEER_PORT: u16 = 2380;
+
+/// The port at which a member's Pod serves health checks and metrics, without TLS or credentials.
+pub const METRICS_PORT: u16 = 2381;
 
 /// The port of the discovery service that the operator runs for a cluster, under a Service.
 pub const DISCOVERY_PORT: u16 = 8087;

@@ -8,14 +8,13 @@ use anyhow::{Context, Result, anyhow, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kvorum_client::{Client, Timeouts};
+use kvorum_planner::names::METRICS_PORT;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::session::{Session, describe};
 
-/// Members serve metrics here without TLS or credentials.
-const METRICS_PORT: u16 = 2381;
 const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A loopback port that leads to a Pod until it is dropped.

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::LogParams;
+use kvorum_planner::names::{MEMBER_CONTAINER, MEMBER_LABEL};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -53,7 +54,7 @@ struct Line {
 
 pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     let cluster = session.cluster(args.target.cluster.as_deref()).await?;
-    let mut selector = format!("{},kvorum.dev/member", kvorum_planner::names::selector(&cluster.name_any()));
+    let mut selector = format!("{},{MEMBER_LABEL}", kvorum_planner::names::selector(&cluster.name_any()));
     if let Some(name) = &args.member {
         selector = format!("{selector}={}", crate::members::find(&status_of(&cluster), name)?.name);
     }
@@ -81,7 +82,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
 }
 
 fn member_log() -> LogParams {
-    LogParams { container: Some("member".to_owned()), timestamps: true, ..LogParams::default() }
+    LogParams { container: Some(MEMBER_CONTAINER.to_owned()), timestamps: true, ..LogParams::default() }
 }
 
 /// `positions` has the time of each Pod's last printed line, or `None` while its stream is open.

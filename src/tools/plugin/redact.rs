@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use kvorum_planner::names::MEMBER_CONTAINER;
 use serde_json::Value;
 
 const REDACTED: &str = "REDACTED";
@@ -25,7 +26,7 @@ impl Redactor {
         }
         let Value::Object(fields) = value else { return };
         fields.remove("managedFields");
-        let is_member = fields.get("name").is_some_and(|name| name == "member");
+        let is_member = fields.get("name").is_some_and(|name| name == MEMBER_CONTAINER);
         for (name, value) in fields {
             match (name.as_str(), value) {
                 ("env" | "httpHeaders", Value::Array(items)) => {

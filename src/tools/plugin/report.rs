@@ -12,6 +12,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt};
 use kvorum_api::KvorumCluster;
+use kvorum_planner::names::HELPER_LABEL;
 use serde_json::{Value, json};
 
 use crate::cli::Target;
@@ -68,7 +69,7 @@ impl Bundle {
         self.add_resources::<NetworkPolicy>("network-policies", session.list(selector).await);
         let mut pods = self.add_resources::<Pod>("pods", session.list(selector).await);
         pods.extend(
-            self.add_resources("transfer-pods", session.list(&format!("kvorum.dev/helper-for={name}")).await),
+            self.add_resources("transfer-pods", session.list(&format!("{HELPER_LABEL}={name}")).await),
         );
         let events = session.list::<Event>("").await.map(|mut events| {
             events.retain(|event| {

@@ -14,13 +14,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::ResourceExt;
 use kvorum_api::{HelperPodSettings, KvorumClusterSpec};
 pub(crate) use kvorum_planner::backup::pod::{CONTAINER, SPEC_HASH};
+pub(crate) use kvorum_planner::names::HELPER_LABEL;
 
 use super::access::Access;
 use super::pod::{Image, port, some_list, some_map};
 use super::{FIELD_MANAGER, container_security_context, map, match_labels, pod_security_context};
-
-/// The label with the name of the cluster that a helper Pod connects to. The NetworkPolicy admits these Pods.
-pub(crate) const HELPER_LABEL: &str = "kvorum.dev/helper-for";
 
 /// The label with a hash of the name of the mounted PVC. The name itself may be too long for a label.
 const VOLUME_LABEL: &str = "kvorum.dev/store-volume";

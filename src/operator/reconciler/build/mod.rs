@@ -32,11 +32,13 @@ pub use claim::claim;
 pub(crate) use claim::{REQUESTED_CLASS, prune_protection};
 pub(crate) use customize::{container_security_context, pod_security_context};
 pub use discovery::{discovery_pod, discovery_service};
-pub use kvorum_planner::names::{CLUSTER_LABEL, selector};
+pub use kvorum_planner::names::{
+    CLUSTER_LABEL, MEMBER_CONTAINER as MEMBER, MEMBER_LABEL, METRICS_PORT, selector,
+};
 pub use marks::{MarkError, annotations_of, every_annotation_of, mark_of};
 pub(crate) use network_policy::network_policies;
 pub(crate) use pod::pod_with_quota;
-pub use pod::{HOLDS, Image, LED_AWAY_SINCE, METRICS_PORT, SETTINGS, USER, led_away_since, pod};
+pub use pod::{HOLDS, Image, LED_AWAY_SINCE, SETTINGS, USER, led_away_since, pod};
 pub(crate) use quota::{Values, is_quota_outdated, quota_bytes};
 pub use services::{client_service, headless_service};
 pub(crate) use tls::secret_volume;
@@ -56,9 +58,6 @@ pub const FIELD_MANAGER: &str = "kvorum-operator";
 /// The finalizer that holds a resource back until its disks have been dealt with.
 pub const FINALIZER: &str = "kvorum.dev/dismantle";
 
-/// Label of Pods and claims; its value is the member's name.
-pub const MEMBER_LABEL: &str = "kvorum.dev/member";
-
 /// Label of Pods; its value is [`VOTER`], [`LEAVING`] or [`LEARNER`].
 pub const ROLE_LABEL: &str = "kvorum.dev/role";
 
@@ -70,9 +69,6 @@ pub const LEAVING: &str = "leaving";
 
 /// The role of a member that does not count yet, or any more.
 pub const LEARNER: &str = "learner";
-
-/// The container of a member in its Pod.
-pub const MEMBER: &str = "member";
 
 /// The container of a discovery service in its Pod.
 pub const DISCOVERY: &str = "discovery";

@@ -15,12 +15,9 @@ use super::{
     customize, headless_name, labels, owned, pod_security_context,
 };
 use crate::arguments::{Place, arguments, environment};
-use crate::names::{CLIENT_PORT, PEER_PORT};
+use crate::names::{CLIENT_PORT, METRICS_PORT, PEER_PORT};
 use crate::step::Launch;
 use crate::validate::Validated;
-
-/// Where a member answers for its health and gives its metrics, in plain HTTP.
-pub const METRICS_PORT: u16 = 2381;
 
 /// The user and group that members run as; the image has no other.
 pub const USER: i64 = 65532;

@@ -164,3 +164,10 @@ fn the_feature_level_is_a_variable_and_never_a_flag() {
         PodSettings { extra_args: vec!["--kvorum-max-feature-level=0".into()], ..Default::default() };
     assert_eq!(container(Some(1), own_flag).env, None);
 }
+
+#[test]
+fn names_shared_with_the_plugin_keep_their_paths_and_values() {
+    use crate::build::{MEMBER, MEMBER_LABEL, METRICS_PORT, helper::HELPER_LABEL};
+    assert_eq!((METRICS_PORT, MEMBER), (2381, "member"));
+    assert_eq!((MEMBER_LABEL, HELPER_LABEL), ("kvorum.dev/member", "kvorum.dev/helper-for"));
+}
