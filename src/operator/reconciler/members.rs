@@ -1,6 +1,6 @@
 //! Talks to the members: asks what they know, and changes the membership. I/O, and no decisions.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -98,6 +98,8 @@ pub struct Members {
     credential: Mutex<Option<Credential>>,
     /// The URLs of the members that denied the last status request.
     denied: Mutex<HashSet<String>>,
+    /// The members that did not respond to the last status request because a certificate was rejected.
+    handshake_failed: Mutex<BTreeSet<MemberName>>,
 }
 
 impl Members {
@@ -120,10 +122,20 @@ impl Members {
         let reachable: Vec<_> = reachable.collect();
         self.forget_all_but(&reachable);
         self.denied.lock().clear();
+        self.handshake_failed.lock().clear();
         let asked = reachable.into_iter().map(|(name, url)| async move {
+            let take_rejection = || self.connection(&url).ok()?.take_certificate_rejection();
+            // An error from an earlier request says nothing about this one.
+            take_rejection();
             let answer = timeout(ASKED_WITHIN, self.answer_of(&url)).await;
             let hangs = |_| Answer::Silent { detail: "request timed out".to_owned() };
-            (name, answer.unwrap_or_else(hangs))
+            match (answer.unwrap_or_else(hangs), take_rejection()) {
+                (Answer::Silent { .. }, Some(rejection)) => {
+                    self.handshake_failed.lock().insert(name.clone());
+                    (name, Answer::Silent { detail: rejection.to_string() })
+                }
+                (answer, _) => (name, answer),
+            }
         });
         join_all(asked).await.into_iter().collect()
     }
@@ -169,6 +181,7 @@ impl Members {
                 observed.auth.rejected_by.insert(name.clone());
             }
         }
+        observed.tls.handshake_failed = self.handshake_failed.lock().clone();
         let unjoined = self.unjoined_releases(observed).await;
         observed.releases.extend(unjoined);
     }

@@ -151,6 +151,10 @@ impl tower::Service<Uri> for Connector {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let (connector, timeout, authority) = (self.clone(), self.dialer.timeout, self.address.authority());
-        Box::pin(async move { in_time(timeout, &authority, connector.connect()).await })
+        let last_words = self.last_words.clone();
+        Box::pin(async move {
+            let connected = in_time(timeout, &authority, connector.connect()).await;
+            connected.inspect_err(|error| last_words.record_rejection(error))
+        })
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use http::Uri;
 use kvorum_core::flags::HostUrl;
+use kvorum_tls::CertificateRejection;
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tower::ServiceExt;
@@ -126,7 +127,8 @@ impl Endpoint {
 
     /// Returns the route for HTTP/1 requests, which do not depend on the gRPC connection.
     pub(super) fn http_route(&self) -> Route {
-        let connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http1);
+        let mut connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http1);
+        connector.last_words = self.last_words.fork();
         Route { connector, behind_proxy: None }
     }
 
@@ -144,6 +146,10 @@ impl Endpoint {
     /// What ended its last connection.
     pub(super) fn last_words(&self) -> Option<String> {
         self.last_words.get()
+    }
+
+    pub(super) fn take_certificate_rejection(&self) -> Option<CertificateRejection> {
+        self.last_words.take_rejection()
     }
 
     pub(super) fn note_answered(&self) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper_util::client::legacy::connect::{Connected, Connection};
+use kvorum_tls::CertificateRejection;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -14,16 +15,36 @@ use super::dial::Stream;
 
 /// What ended an endpoint's last connection, if anything went wrong with it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LastWords(Arc<Mutex<Option<String>>>);
+pub(super) struct LastWords {
+    text: Arc<Mutex<Option<String>>>,
+    /// Outlives the connection. The gRPC and HTTP connections of an endpoint share it.
+    rejection: Arc<Mutex<Option<CertificateRejection>>>,
+}
 
 impl LastWords {
     pub(super) fn get(&self) -> Option<String> {
-        self.0.lock().clone()
+        self.text.lock().clone()
+    }
+
+    /// Returns a recorder for a parallel connection to the same endpoint.
+    pub(super) fn fork(&self) -> LastWords {
+        LastWords { text: Arc::default(), rejection: self.rejection.clone() }
+    }
+
+    /// Records `error` if it is a certificate error. hyper and tonic would keep only its text.
+    pub(super) fn record_rejection(&self, error: &io::Error) {
+        if let Some(rejection) = CertificateRejection::of(error) {
+            *self.rejection.lock() = Some(rejection);
+        }
+    }
+
+    pub(super) fn take_rejection(&self) -> Option<CertificateRejection> {
+        self.rejection.lock().take()
     }
 
     /// Listens to another connection, and forgets the one before.
     pub(super) fn of(&self, stream: Box<dyn Stream>) -> Heard {
-        *self.0.lock() = None;
+        *self.text.lock() = None;
         Heard { stream, words: self.clone(), is_proxied: false }
     }
 }
@@ -44,7 +65,8 @@ impl Connection for Heard {
 impl Heard {
     fn note<T>(&self, done: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if let Poll::Ready(Err(error)) = &done {
-            self.words.0.lock().get_or_insert_with(|| error.to_string());
+            self.words.record_rejection(error);
+            self.words.text.lock().get_or_insert_with(|| error.to_string());
         }
         done
     }

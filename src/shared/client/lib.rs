@@ -201,6 +201,12 @@ impl Client {
         self.endpoints.iter().map(Endpoint::text)
     }
 
+    /// Returns and clears the latest certificate error of the first endpoint that has one. It covers the gRPC and
+    /// HTTP requests of this client and its clones.
+    pub fn take_certificate_rejection(&self) -> Option<kvorum_tls::CertificateRejection> {
+        self.endpoints.iter().find_map(Endpoint::take_certificate_rejection)
+    }
+
     /// A client of one endpoint only, over the same connection when the endpoint is one of ours.
     pub fn only(&self, endpoint: &str) -> Result<Client, Error> {
         let one = match self.endpoints.iter().find(|ours| ours.text() == endpoint) {

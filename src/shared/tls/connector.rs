@@ -18,8 +18,8 @@ use crate::reload::Reloading;
 use crate::trust::Trust;
 use crate::verifier::SkipVerification;
 use crate::{
-    AllowedNames, Bundle, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket, Stream, Workers,
-    explain,
+    AllowedNames, Bundle, CertificateRejection, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket,
+    Stream, Workers, explain,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -100,7 +100,10 @@ impl Connector {
         let name = self.client.server_name(host)?;
         let config = self.client.config(protocol).map_err(io::Error::other)?;
         let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-        connected.map_err(|error| io::Error::new(error.kind(), explain(&error.to_string())))
+        connected.map_err(|error| match CertificateRejection::of(&error) {
+            Some(rejection) => io::Error::new(error.kind(), rejection),
+            None => io::Error::new(error.kind(), explain(&error.to_string())),
+        })
     }
 
     /// Like [`Connector::connect`], but uses the workers if there are any.

@@ -37,6 +37,8 @@ pub struct TlsView {
     pub is_deployed: bool,
     /// Members that reported other certificates than those in the member Secret.
     pub outdated: BTreeSet<MemberName>,
+    /// Members that did not respond because they rejected the operator's certificate, or it rejected theirs.
+    pub handshake_failed: BTreeSet<MemberName>,
     /// What a CA rotation is waiting for.
     pub rotation: Option<String>,
 }
@@ -50,10 +52,8 @@ pub struct TlsFault {
 
 /// Returns the error if the operator's handshake with `member` failed because of a certificate.
 pub(crate) fn handshake_error<'o>(observed: &'o Observed, member: &MemberName) -> Option<&'o str> {
-    // Only the text of a TLS error survives the gRPC layers.
     let Answer::Silent { detail } = observed.answers.get(member)? else { return None };
-    let has_tls = observed.processes.get(member)?.settings.tls().mode != TlsMode::Off;
-    (has_tls && detail.contains("certificate")).then_some(detail)
+    observed.tls.handshake_failed.contains(member).then_some(detail)
 }
 
 /// Returns whether certificates may be the reason that `member` is unreachable.

@@ -148,13 +148,15 @@ impl Certificates {
 
 impl<P: Platform> Context<'_, P> {
     fn view(&self, deployment: Option<&Deployment>, delivery: &Delivery, mut faults: Faults) -> TlsView {
+        // `Members::survey` has recorded these, and this view replaces the one that it wrote to.
+        let handshake_failed = self.observed.tls.handshake_failed.clone();
         let Some(deployment) = deployment else {
             let fault = faults.0.into_iter().next().unwrap_or_else(|| TlsFault {
                 reason: ConditionReason::CertificatePending,
                 message: "certificates are not issued while the cluster is paused or being deleted"
                     .to_owned(),
             });
-            return TlsView { fault: Some(fault), is_unusable: true, ..TlsView::default() };
+            return TlsView { fault: Some(fault), is_unusable: true, handshake_failed, ..TlsView::default() };
         };
         let certificates: Vec<_> =
             Role::ALL.into_iter().filter_map(|role| self.inspect(role, deployment, &mut faults)).collect();
@@ -170,6 +172,7 @@ impl<P: Platform> Context<'_, P> {
             certificates,
             fault: faults.0.into_iter().min_by_key(rank),
             outdated: outdated.map(|(member, _)| member.clone()).collect(),
+            handshake_failed,
             rotation: deployment.is_rotating().then(|| self.describe_rotation(deployment, delivery)),
         }
     }

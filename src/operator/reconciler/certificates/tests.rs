@@ -1,5 +1,7 @@
 //! Issuance and rotation, with real certificates in a Secret directory and a simulated clock.
 
+mod handshakes;
+
 use kvorum_api::{KvorumClusterStatus, TlsSecrets, TlsSpec};
 use serde_json::json;
 use tempfile::TempDir;

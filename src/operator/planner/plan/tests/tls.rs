@@ -119,7 +119,13 @@ fn expire(observed: &mut Observed) {
 }
 
 fn fail_handshake(observed: &mut Observed) {
-    let detail = "invalid peer certificate: Expired".to_owned();
+    let detail = "received fatal alert: DecryptError".to_owned();
+    observed.answers.insert(observed.member(2), Answer::Silent { detail });
+    observed.tls.handshake_failed.insert(observed.member(2));
+}
+
+fn mention_certificate(observed: &mut Observed) {
+    let detail = "lookup db-2.certificate-store.svc: no such host".to_owned();
     observed.answers.insert(observed.member(2), Answer::Silent { detail });
 }
 
@@ -131,6 +137,7 @@ fn certificate_faults_never_replace_a_member() {
     world.settle();
     world.now += jiff::SignedDuration::from_hours(1);
     assert_eq!(plan_with(&world, |_| {}).operation, Some(OperationKind::Replace));
+    assert_eq!(plan_with(&world, mention_certificate).operation, Some(OperationKind::Replace));
     for plan in [
         plan_with(&world, expire),
         plan_with(&world, fail_handshake),
