@@ -118,6 +118,9 @@ impl Client {
     /// What a request can be sent by. Of several endpoints each is greeted first: one that takes connections and says
     /// nothing, as a server that hangs does, is passed over for the others like one that takes none.
     ///
+    /// A patient client also greets its only endpoint. A member that is starting accepts the connection and then
+    /// closes it, and a write that was sent on that connection could not be retried.
+    ///
     /// # Errors
     /// Always that nothing was sent.
     pub(super) async fn open(&self, endpoint: &Endpoint) -> Result<Grpc<Channel>, Error> {
@@ -131,6 +134,8 @@ impl Client {
                 let reason = format!("no response within {limit:?}");
                 Err(Error::Unreachable { endpoint: endpoint.text().to_owned(), reason })
             })?;
+        } else if self.patient && !endpoint.has_answered() {
+            greet(self, endpoint).await?;
         }
         let mut grpc = Grpc::new(endpoint.channel()).max_decoding_message_size(self.answer_bytes_max);
         grpc.ready().await.map_err(|error| unreachable(endpoint, &error))?;

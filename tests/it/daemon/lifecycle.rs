@@ -64,11 +64,41 @@ fn a_member_that_is_not_running_serves_state_but_no_grpc() {
         }
         for command in [&["put", "key", "value"][..], &["get", "key"], &["endpoint", "status"]] {
             let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
-            let output = ctl.args(["--endpoints", &member.client_url]).args(command).output().await.unwrap();
+            ctl.args(["--endpoints", &member.client_url, "--command-timeout=2s"]);
+            let output = ctl.args(command).output().await.unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr);
             assert!(stderr.contains("member is not running: "), "{command:?}: {stderr}");
         }
         assert_no_write_fails(&cluster).await;
+    });
+}
+
+#[test]
+fn kvorumctl_waits_for_its_only_endpoint_to_start() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::prepare(bench, Plan { members: 2, ..Plan::default() });
+        cluster.members[0].start();
+        says(&cluster.members[0], "starting", "").await;
+        let endpoint = cluster.members[0].client_url.clone();
+        let ctl = |line: &str| {
+            let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+            ctl.args(["--endpoints", &endpoint]).args(line.split(' ')).kill_on_drop(true).output()
+        };
+        let (put, get) = (ctl("put key value --command-timeout=30s"), ctl("get other --command-timeout=30s"));
+
+        let started = Instant::now();
+        let expired = ctl("put key early --command-timeout=4s").await.unwrap();
+        let stderr = String::from_utf8_lossy(&expired.stderr);
+        assert!(started.elapsed() >= Duration::from_secs(4), "{stderr}");
+        assert!(stderr.contains("member is not running: "), "{stderr}");
+        assert!(stderr.ends_with("Error: context deadline exceeded\n"), "{stderr}");
+
+        cluster.members[1].start();
+        for (output, expected) in [(put.await.unwrap(), "OK\n"), (get.await.unwrap(), "")] {
+            assert!(output.status.success() && output.stdout == expected.as_bytes(), "{output:?}");
+        }
+        let stored = cluster.members[0].client().range(&crate::range_request("key")).await.unwrap();
+        assert_eq!((&stored.kvs[0].value[..], stored.kvs[0].version), (&b"value"[..], 1));
     });
 }
 
