@@ -65,3 +65,26 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration = text.parse::<kube::core::Duration>().ok().filter(|duration| !duration.is_negative());
     duration.map(Into::into).ok_or_else(|| "use a duration such as 30s, 5m or 1h".to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn help_wraps_to_the_terminal_width() {
+        let commands =
+            Cli::command().get_subcommands().map(|command| command.get_name().to_owned()).collect::<Vec<_>>();
+        for command in commands.iter().map(String::as_str).chain([""]) {
+            for flag in ["-h", "--help"] {
+                let words = ["kubectl-kvorum", command, flag].into_iter().filter(|word| !word.is_empty());
+                let help = Cli::command().term_width(60).try_get_matches_from(words).unwrap_err().to_string();
+                assert!(help.contains("Options:"), "{help}");
+                // clap never wraps the usage line.
+                let too_long = help.lines().find(|line| line.len() > 60 && !line.starts_with("Usage:"));
+                assert_eq!(too_long, None, "{command} {flag}");
+            }
+        }
+    }
+}

@@ -76,7 +76,9 @@ fn usage_errors_name_the_mistake() {
 fn every_command_has_help() {
     fn check(line: &str, command: &Command) {
         let Ok(Invocation::Help(help)) = parse_line(&format!("{line} --help")) else { panic!("{line}") };
-        assert!(help.starts_with(command.about), "{line}: {help}");
+        // The help may be wrapped to the terminal's width.
+        let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words(&help).starts_with(&words(command.about)), "{line}: {help}");
         for subcommand in &command.subcommands {
             assert!(help.contains(subcommand.name), "{line}: {help}");
             check(&format!("{line} {}", subcommand.name), subcommand);
