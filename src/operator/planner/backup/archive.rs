@@ -13,7 +13,9 @@ use kvorum_core::transfer::{ArchiveStatus, Window};
 
 use super::pod::{PodState, is_outdated, pod_state};
 use super::schedule::{ObservedSchedule, SchedulePlan};
-use super::{Cause, ClusterState, check_store, condition, creation_time, timestamped, whole_seconds};
+use super::{
+    Cause, ClusterState, blocked_status, check_store, condition, creation_time, timestamped, whole_seconds,
+};
 
 pub const ARCHIVING: &str = "Archiving";
 
@@ -59,7 +61,7 @@ pub(super) fn plan(observed: &ObservedSchedule, plan: &mut SchedulePlan, now: Ti
         let blocker = invalid.as_ref().or(observed.cluster.blocker()).or(archiver.rejection.as_ref());
         kept = current_pod(archiver.pods).filter(|_| !matches!(observed.cluster, ClusterState::Stopped(_)));
         let (result, cause) = match (blocker, kept) {
-            (Some(blocker), _) => (False, blocker.clone()),
+            (Some(blocker), _) => (blocked_status(blocker), blocker.clone()),
             (None, Some(pod)) if !is_outdated(pod, archiver.desired_hash) && !is_evicted(pod, now) => {
                 if let Some(window) = archiver.status.and_then(|status| status.window) {
                     update_window(&mut plan.status.recoverable_window, window, now);

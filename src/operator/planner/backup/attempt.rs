@@ -13,7 +13,7 @@ use kvorum_api::{BackupFailure, BackupPhase, ConditionStatus, KvorumBackup, Kvor
 use kvorum_core::transfer::{Outcome, SaveResult};
 
 use super::pod::{PodState, is_outdated, pod_state};
-use super::{Cause, check_store, condition, creation_time, timestamped, whole_seconds};
+use super::{Cause, check_store, condition, creation_time, is_expected_wait, timestamped, whole_seconds};
 use crate::report::Event;
 
 pub(super) const SUCCEEDED: &str = "Succeeded";
@@ -219,7 +219,8 @@ impl BackupPlan {
         let changed =
             condition::set(&mut status.conditions, SUCCEEDED, result, cause, status.observed_generation, now);
         if changed && cause.reason != STARTING {
-            self.events.push(cause.event(matches!(phase, BackupPhase::Pending | BackupPhase::Failed)));
+            let is_blocked = phase == BackupPhase::Pending && !is_expected_wait(cause);
+            self.events.push(cause.event(is_blocked || phase == BackupPhase::Failed));
         }
     }
 }

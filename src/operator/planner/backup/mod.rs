@@ -15,7 +15,7 @@ mod tests;
 
 use jiff::Timestamp;
 use kube::Resource;
-use kvorum_api::{BackupStore, ConditionStatus, ConditionType, KvorumCluster};
+use kvorum_api::{BackupStore, ConditionReason, ConditionStatus, ConditionType, KvorumCluster};
 use kvorum_core::transfer::{StoreUrl, check_endpoint};
 use kvorum_core::types::Release;
 
@@ -26,6 +26,10 @@ pub const STORE_MOUNT: &str = "/var/lib/kvorum-backups";
 
 /// The first release that serves snapshots.
 const FIRST_RELEASE: Release = Release { major: 0, minor: 2 };
+
+/// The cluster is bootstrapping, or restarting for a rolling update.
+const CLUSTER_STARTING: &str = "ClusterStarting";
+const CLUSTER_IMPORTING: &str = "ClusterImporting";
 
 /// Returns the store's URL as seen from a Pod.
 pub fn store_url(store: &BackupStore) -> String {
@@ -75,14 +79,17 @@ impl ClusterState {
             );
             return Self::Stopped(cause("ClusterTooOld", &text));
         }
-        let is_true = |kind| {
-            let mut conditions = status.into_iter().flat_map(|status| &status.conditions);
-            conditions.any(|condition| condition.kind == kind && condition.status == ConditionStatus::True)
-        };
+        let find = |kind| status?.conditions.iter().find(|condition| condition.kind == kind);
+        let is_true = |kind| find(kind).is_some_and(|condition| condition.status == ConditionStatus::True);
+        let is_starting = find(ConditionType::Available).is_none_or(|available| {
+            matches!(available.reason, ConditionReason::NotFormed | ConditionReason::Rolling)
+        });
         if is_true(ConditionType::Available) {
             Self::Serving
         } else if cluster.spec.bootstrap.imports_data() && !is_true(ConditionType::DataImported) {
-            Self::Unavailable(cause("ClusterImporting", "has not completed its restore or migration"))
+            Self::Unavailable(cause(CLUSTER_IMPORTING, "has not completed its restore or migration"))
+        } else if is_starting && !is_true(ConditionType::Degraded) {
+            Self::Unavailable(cause(CLUSTER_STARTING, "is starting; backups begin when it is available"))
         } else {
             Self::Unavailable(cause("ClusterUnavailable", "is not available; see its conditions"))
         }
@@ -95,6 +102,16 @@ impl ClusterState {
             Self::Unavailable(cause) | Self::Stopped(cause) => Some(cause),
         }
     }
+}
+
+/// Returns whether `cause` is a normal stage of a cluster's life, which warrants no Warning.
+fn is_expected_wait(cause: &Cause) -> bool {
+    [CLUSTER_STARTING, CLUSTER_IMPORTING].contains(&cause.reason.as_str())
+}
+
+/// Returns the status of a schedule's condition while `cause` blocks it.
+fn blocked_status(cause: &Cause) -> ConditionStatus {
+    if cause.reason == CLUSTER_STARTING { ConditionStatus::Unknown } else { ConditionStatus::False }
 }
 
 fn creation_time(resource: &impl Resource) -> Timestamp {

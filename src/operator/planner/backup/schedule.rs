@@ -17,7 +17,10 @@ use kvorum_api::{
 use super::archive::{self, ObservedArchiver};
 use super::attempt::{PRUNED, delay_cause, is_finished};
 use super::cron::ZonedCron;
-use super::{Cause, ClusterState, check_store, condition, creation_time, timestamped, whole_seconds};
+use super::{
+    Cause, ClusterState, blocked_status, check_store, condition, creation_time, is_expected_wait,
+    timestamped, whole_seconds,
+};
 use crate::report::Event;
 
 /// The label with the name of the schedule that created a backup.
@@ -78,7 +81,7 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
         }
     };
     let (ready, cause) = match (problem, &plan.status.active_backup) {
-        (Some(problem), _) => (ConditionStatus::False, problem),
+        (Some(problem), _) => (blocked_status(&problem), problem),
         (None, Some(name)) if plan.status.last_successful_time.is_none() => {
             (ConditionStatus::Unknown, Cause::new("FirstBackup", format!("Waiting for KvorumBackup {name}")))
         }
@@ -148,7 +151,8 @@ impl SchedulePlan {
     pub(super) fn report(&mut self, kind: &str, result: ConditionStatus, cause: &Cause, now: Timestamp) {
         let generation = self.status.observed_generation;
         let changed = condition::set(&mut self.status.conditions, kind, result, cause, generation, now);
-        let event = cause.event(result == ConditionStatus::False && cause.reason != SUSPENDED);
+        let is_expected = cause.reason == SUSPENDED || is_expected_wait(cause);
+        let event = cause.event(result == ConditionStatus::False && !is_expected);
         if changed && result != ConditionStatus::Unknown && !self.events.contains(&event) {
             self.events.push(event);
         }

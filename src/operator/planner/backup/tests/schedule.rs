@@ -123,3 +123,41 @@ fn a_corrected_store_is_tried_at_once() {
         assert_eq!(db.step("10:35:00"), expected);
     }
 }
+
+#[test]
+fn a_cluster_that_is_starting_raises_no_warning() {
+    let status = |available: &str, degraded: &str| {
+        let condition = |kind, status, reason| {
+            json!({
+                "type": kind, "status": status, "reason": reason, "message": "", "lastTransitionTime": at("10:00:00"),
+            })
+        };
+        json!({ "conditions": [condition("Available", "False", available), condition("Degraded", degraded, "Settled")] })
+    };
+    let restore = json!({ "bootstrap": { "restore": { "backup": { "name": "b" } } } });
+    for (spec, status, expected, warns) in [
+        (json!({}), Value::Null, "Unknown ClusterStarting", false),
+        (json!({}), status("NotFormed", "False"), "Unknown ClusterStarting", false),
+        (json!({}), status("Rolling", "False"), "Unknown ClusterStarting", false),
+        (restore, status("NotFormed", "False"), "False ClusterImporting", false),
+        (json!({}), status("NotFormed", "True"), "False ClusterUnavailable", true),
+        (json!({}), status("QuorumLost", "True"), "False ClusterUnavailable", true),
+    ] {
+        let mut db = Fixture::new(json!({ "archive": {} }));
+        db.cluster =
+            ClusterState::of("db", Some(&parse(json!({ "metadata": {}, "spec": spec, "status": status }))));
+        let plan = db.plan("10:30:00");
+        assert_eq!(["Ready", "Archiving"].map(|kind| summary(&plan.status.conditions, kind)), [expected; 2]);
+        assert_eq!(plan.events.iter().any(|event| event.warning), warns, "{expected}");
+        assert!(plan.create_backup.is_none() && !plan.create_archiver);
+
+        let backup = crate::backup::attempt::plan(&crate::backup::attempt::ObservedBackup {
+            backup: &resource(json!({})),
+            pods: &[],
+            desired_hash: None,
+            blocker: db.cluster.blocker(),
+            now: at("10:30:00"),
+        });
+        assert_eq!(backup.events.iter().any(|event| event.warning), warns, "{expected}");
+    }
+}
