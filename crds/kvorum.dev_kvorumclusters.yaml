@@ -5345,6 +5345,11 @@ spec:
                 maxLength: 253
                 nullable: true
                 type: string
+              manualAction:
+                description: What you must do before the operator can continue. Absent if the operator is not waiting for you.
+                maxLength: 1024
+                nullable: true
+                type: string
               members:
                 description: Members, sorted by ordinal.
                 items:
@@ -6132,6 +6137,9 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              waiting:
+                description: True if `status.operation.step` is a wait rather than an action. Absent otherwise.
+                type: boolean
             type: object
             x-kubernetes-map-type: atomic
         required:

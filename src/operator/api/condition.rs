@@ -98,7 +98,7 @@ pub enum ConditionReason {
     ScalingOut,
     /// Members are being removed.
     ScalingIn,
-    /// A rolling update is in progress.
+    /// A rolling update is in progress. A cluster of one or two members is unavailable during each restart.
     Rolling,
     /// The rolling update stopped because the new Pod is rejected or the first updated member is unhealthy.
     Halted,

@@ -134,6 +134,15 @@ pub struct KvorumClusterStatus {
     #[serde(default, deserialize_with = "none_if_unknown", skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
 
+    /// True if `status.operation.step` is a wait rather than an action. Absent otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
+
+    /// What you must do before the operator can continue. Absent if the operator is not waiting for you.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub manual_action: Option<String>,
+
     /// Recent operations, newest first.
     #[serde(default, deserialize_with = "skip_unknown", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]

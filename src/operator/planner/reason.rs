@@ -116,6 +116,8 @@ pub enum Reason {
     TlsChanged { enable: bool },
     /// A certificate problem makes other steps unsafe.
     Certificates { detail: String },
+    /// A rolling update is restarting a member of a cluster that has no voter to spare.
+    RestartingForUpdate,
 }
 
 /// Why a change of settings is not carried on.
@@ -261,6 +263,9 @@ impl fmt::Display for Reason {
             Self::TlsChanged { enable: true } => f.write_str("enabling TLS"),
             Self::TlsChanged { enable: false } => f.write_str("disabling TLS"),
             Self::Certificates { detail } => f.write_str(detail),
+            Self::RestartingForUpdate => f.write_str(
+                "rolling update: a cluster of one or two members is unavailable while one restarts",
+            ),
             Self::Drift => f.write_str("owned resources are out of date"),
             Self::QuorumLost { healthy, voters } => {
                 write!(
@@ -338,6 +343,15 @@ impl fmt::Display for Reason {
 }
 
 impl WaitingOn {
+    /// Returns what the user must do, if only the user can end the wait.
+    pub(crate) fn manual_action(&self) -> Option<String> {
+        match self {
+            Self::Person { what } => Some(what.clone()),
+            Self::Retry { at, what } => Some(format!("{what}; next retry at {}", at.strftime(TO_THE_SECOND))),
+            _ => None,
+        }
+    }
+
     /// Returns a short form for `status.operation.step`, which kubectl shows in a column.
     pub(crate) fn summary(&self) -> &'static str {
         match self {
@@ -417,11 +431,10 @@ impl fmt::Display for WaitingOn {
             Self::Search { member, detail } => write!(f, "{member} to discover its peers: {detail}"),
             Self::Formation { members } => write!(f, "{} to complete bootstrap", listing(members)),
             Self::Discovery { detail } => write!(f, "the discovery service: {detail}"),
-            Self::Retry { at, what } => {
-                write!(f, "manual action: {what}; next retry at {}", at.strftime(TO_THE_SECOND))
-            }
             Self::DiskLeaving { member } => write!(f, "the volume of {member} to be deleted"),
-            Self::Person { what } => write!(f, "manual action: {what}"),
+            Self::Retry { .. } | Self::Person { .. } => {
+                write!(f, "manual action: {}", self.manual_action().unwrap_or_default())
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use kube::ResourceExt;
 use kvorum_api::{ConditionType, KvorumCluster, RecoveryPlan, RecoveryPolicy, RecoveryVerdict};
+use kvorum_core::recovery::CHECKSUM_OK;
 use kvorum_planner::names::CONFIRM_RECOVERY;
 use serde_json::json;
 
@@ -72,7 +73,7 @@ fn explain(cluster: &str, plan: &RecoveryPlan, width: usize) -> String {
     let bullet = |text: &String| labeled("  - ", text, width);
     let mut rows = vec![["MEMBER", "VOLUME", "LAST ENTRY", "COMMITTED"].map(String::from)];
     for survivor in &plan.survivors {
-        let volume = if survivor.checksum == "ok" { "intact" } else { "damaged" };
+        let volume = if survivor.checksum == CHECKSUM_OK { "intact" } else { "damaged" };
         let [last, committed] =
             [&survivor.last, &survivor.committed].map(|at| format!("{} (term {})", at.index, at.term));
         rows.push([survivor.member.clone(), volume.to_owned(), last, committed]);

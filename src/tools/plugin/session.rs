@@ -170,10 +170,11 @@ pub(crate) fn is_true(cluster: &KvorumCluster, kind: ConditionType) -> bool {
 
 /// Describes what the operator is doing.
 pub(crate) fn activity(cluster: &KvorumCluster) -> Option<String> {
-    let operation = cluster.status.as_ref()?.operation.as_ref()?;
+    let status = cluster.status.as_ref()?;
+    let operation = status.operation.as_ref()?;
     Some(match &operation.waiting_on {
         Some(event) => format!("{}; waiting for {event}", operation.reason),
-        None if operation.step == "wait" => operation.reason.clone(),
+        None if status.waiting => operation.reason.clone(),
         None => format!("{}; {}", operation.reason, operation.step),
     })
 }

@@ -24,11 +24,17 @@ pub(super) fn conditions(
     outcome: Outcome<'_>,
     pending: &[PendingChange],
     import: Option<&Decision>,
+    is_restarting: bool,
 ) -> Vec<Condition> {
-    let available = available(observed, roster, outcome);
+    let available = match roster {
+        None if is_restarting => {
+            (ConditionStatus::False, ConditionReason::Rolling, Reason::RestartingForUpdate.to_string())
+        }
+        _ => available(observed, roster, outcome),
+    };
     let progressing = progressing(outcome);
     let data_differs = data::data_differs(observed);
-    let degraded = match degraded(roster, outcome, &available) {
+    let degraded = match degraded(roster, outcome, &available, is_restarting) {
         // Everybody serves, and a person has to find out who is right.
         (ConditionStatus::False, ..) if data_differs.1 == ConditionReason::NoMajority => data_differs.clone(),
         degraded => degraded,
@@ -199,7 +205,12 @@ fn awaits_confirmation(plan: &Plan) -> bool {
     matches!(plan.reason, Reason::Recover { stage: RecoveryStage::Planned, .. })
 }
 
-fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdict) -> Verdict {
+fn degraded(
+    roster: Option<&Roster<'_>>,
+    outcome: Outcome<'_>,
+    available: &Verdict,
+    is_restarting: bool,
+) -> Verdict {
     let degraded = |reason, message: String| (ConditionStatus::True, reason, message);
     let plan = match outcome {
         Outcome::Refused { invalid } => return degraded(ConditionReason::InvalidSpec, invalid.to_string()),
@@ -237,10 +248,10 @@ fn degraded(roster: Option<&Roster<'_>>, outcome: Outcome<'_>, available: &Verdi
             _ => nothing_wrong(),
         };
     };
-    of_members(roster, plan)
+    of_members(roster, plan, is_restarting)
 }
 
-fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
+fn of_members(roster: &Roster<'_>, plan: &Plan, is_restarting: bool) -> Verdict {
     let degraded = |reason, message: String| (ConditionStatus::True, reason, message);
     if roster.observed.told().any(|(_, member)| member.corrupt) {
         let message = "the CORRUPT alarm is active and the cluster rejects writes: replace the member that \
@@ -255,7 +266,8 @@ fn of_members(roster: &Roster<'_>, plan: &Plan) -> Verdict {
     }
     let unhealthy = roster.unhealthy_voters();
     // A member that is being restarted on purpose is no fault.
-    let on_purpose = matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
+    let on_purpose =
+        is_restarting || matches!(plan.operation, Some(OperationKind::Roll | OperationKind::Hibernate));
     if unhealthy.is_empty() || on_purpose {
         let is_full = roster.seats.iter().any(|seat| seat.told.is_some_and(|told| told.no_space));
         let message = "the cluster rejects puts because a member has reached its space quota, volume size or \

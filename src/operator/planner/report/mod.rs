@@ -10,6 +10,7 @@ mod import;
 mod members;
 mod network;
 mod recovery;
+mod rollout;
 mod storage;
 mod tls;
 
@@ -38,7 +39,7 @@ type Verdict = (ConditionStatus, ConditionReason, String);
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     pub status: KvorumClusterStatus,
-    /// Set for each step, and when the reason for waiting changes.
+    /// Set for each step, and when the reason for waiting changes outside a routine rolling update.
     pub event: Option<Event>,
 }
 
@@ -114,6 +115,17 @@ impl Outcome<'_> {
 /// The status, and the event if there is news.
 pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
     let roster = Roster::of(observed);
+    let is_restarting = rollout::is_restarting(observed, roster.as_ref(), outcome);
+    let restart;
+    let outcome = match outcome {
+        Outcome::Planned { validated, plan, failed, refused }
+            if is_restarting && matches!(plan.reason, Reason::QuorumLost { .. }) =>
+        {
+            restart = Plan { reason: Reason::RestartingForUpdate, ..plan.clone() };
+            Outcome::Planned { validated, plan: &restart, failed, refused }
+        }
+        outcome => outcome,
+    };
     let members = members::members(observed, roster.as_ref(), outcome.plan().map(|plan| &plan.step));
     let ready = members::in_health(observed, roster.as_ref());
     let pending = match outcome {
@@ -121,7 +133,14 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
         Outcome::Planned { validated, .. } => members::pending_changes(validated, observed),
     };
     let decision = crate::import::decide(observed);
-    let conditions = conditions::conditions(observed, roster.as_ref(), outcome, &pending, decision.as_ref());
+    let conditions = conditions::conditions(
+        observed,
+        roster.as_ref(),
+        outcome,
+        &pending,
+        decision.as_ref(),
+        is_restarting,
+    );
     let (bootstrap, imported) = (&observed.spec.bootstrap, decision.map(|decision| decision.status));
     let operation = operation(observed, outcome);
     let holds = |held: &Condition| held.status == ConditionStatus::True;
@@ -165,6 +184,11 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
         selector: Some(selector(&observed.cluster.name)),
         next_ordinal: i32::try_from(observed.next_ordinal()).unwrap_or(i32::MAX),
         pending_changes: pending,
+        waiting: outcome
+            .plan()
+            .zip(operation.as_ref())
+            .is_some_and(|(plan, operation)| is_waiting(plan, operation)),
+        manual_action: outcome.plan().and_then(|plan| plan.waiting_on.as_ref()?.manual_action()).map(bounded),
         operation,
         history: history::history(observed, outcome.plan()),
         timing: timing::decided(observed, settled),
@@ -174,7 +198,8 @@ pub fn report(observed: &Observed, outcome: Outcome<'_>) -> Report {
         conditions,
     };
     let status = worth_a_write(status, &observed.status);
-    let event = event(observed, &status, outcome);
+    let is_quiet = outcome.plan().is_some_and(|plan| rollout::is_quiet_wait(plan, is_restarting));
+    let event = event(observed, &status, outcome).filter(|event| event.warning || !is_quiet);
     Report { status, event }
 }
 
@@ -214,7 +239,7 @@ fn operation(observed: &Observed, outcome: Outcome<'_>) -> Option<Operation> {
     let before = observed.status.operation.as_ref().filter(|before| before.kind == kind);
     let started_at = before.and_then(|before| before.started_at.clone());
     let step = match &plan.step {
-        Step::Nothing => plan.waiting_on.as_ref().map_or("wait", WaitingOn::summary).to_owned(),
+        Step::Nothing => wait_step(plan).to_owned(),
         step => step.to_string(),
     };
     let waiting_on = plan.waiting_on.as_ref().map(ToString::to_string);
@@ -236,6 +261,15 @@ fn operation(observed: &Observed, outcome: Outcome<'_>) -> Option<Operation> {
         plan.step == Step::Nothing && **before == Operation { step, ..now.clone() }
     };
     Some(before.filter(goes_on).cloned().unwrap_or(now))
+}
+
+fn wait_step(plan: &Plan) -> &'static str {
+    plan.waiting_on.as_ref().map_or("wait", WaitingOn::summary)
+}
+
+/// Returns false while `operation` still shows the last action, so that the wait after it costs no status write.
+fn is_waiting(plan: &Plan, operation: &Operation) -> bool {
+    plan.step == Step::Nothing && operation.step == wait_step(plan)
 }
 
 /// With the removal that this plan begins; one that is tried again is not told twice.
@@ -274,6 +308,9 @@ fn bounded(text: String) -> String {
 
 fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
     let is = |kind, status| conditions.iter().any(|held| held.kind == kind && held.status == status);
+    let is_restarting = conditions
+        .iter()
+        .any(|held| (held.kind, held.reason) == (ConditionType::Available, ConditionReason::Rolling));
     let Some(plan) = outcome.plan() else { return Phase::Refused };
     match (&plan.reason, plan.operation) {
         (Reason::Deleting, _) => Phase::Deleting,
@@ -285,7 +322,7 @@ fn phase(conditions: &[kvorum_api::Condition], outcome: Outcome<'_>) -> Phase {
         (Reason::FoundingRefused { .. } | Reason::FoundingDiskLost { .. }, _) => Phase::Refused,
         (_, Some(OperationKind::Form)) => Phase::Forming,
         _ if is(ConditionType::Available, ConditionStatus::Unknown) => Phase::Pending,
-        _ if is(ConditionType::Available, ConditionStatus::False) => Phase::Unavailable,
+        _ if is(ConditionType::Available, ConditionStatus::False) && !is_restarting => Phase::Unavailable,
         _ if is(ConditionType::Degraded, ConditionStatus::True) => Phase::Degraded,
         (_, Some(_)) => Phase::Changing,
         _ => Phase::Running,

@@ -126,6 +126,28 @@ fn a_cluster_that_refuses_writes_is_not_ready() {
 }
 
 #[test]
+fn the_status_names_a_manual_action_even_without_an_operation() {
+    let mut observed = look(&[2]);
+    assert_eq!(told_of(&observed).status.manual_action, None);
+    observed.spec.replacement.enabled = false;
+    observed.disks.remove(&observed.member(2));
+    let status = told_of(&observed).status;
+    let expected = "restore the volume of db-2, or annotate the resource with kvorum.dev/replace=db-2";
+    assert_eq!((status.manual_action.as_deref(), status.operation), (Some(expected), None));
+}
+
+#[test]
+fn the_status_distinguishes_a_wait_from_an_action() {
+    let mut observed = look(&[]);
+    assert!(!told_of(&observed).status.waiting);
+    for (orphaning, step) in [(false, "stop all members and keep their volumes"), (true, "wait")] {
+        (observed.deleting, observed.orphaning) = (true, orphaning);
+        let status = told_of(&observed).status;
+        assert_eq!((status.operation.unwrap().step.as_str(), status.waiting), (step, orphaning));
+    }
+}
+
+#[test]
 fn all_well() {
     let report = told_of(&look(&[]));
     holds(&report, ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);

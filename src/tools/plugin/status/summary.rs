@@ -130,7 +130,7 @@ impl Summary {
         status
             .conditions
             .iter()
-            .filter(|found| is_problem(found))
+            .filter(|found| is_problem(found) && !repeats_operation(cluster, found))
             .for_each(|found| summary.warn(&found.message));
         if let Some(error) = samples.iter().find_map(|sample| sample.error.as_ref()) {
             summary.warn(&format!("Lag and size are incomplete: {error}"));
@@ -172,7 +172,6 @@ impl Summary {
 
     /// Adds a warning unless it is already shown. Several conditions often have the same cause.
     fn warn(&mut self, message: &str) {
-        let message = message.split("; waiting for").next().unwrap_or(message);
         if !self
             .warnings
             .iter()
@@ -205,6 +204,15 @@ fn is_problem(condition: &Condition) -> bool {
     }
 }
 
+/// Returns whether the condition has the operation's reason and wait, which are shown already.
+fn repeats_operation(cluster: &KvorumCluster, condition: &Condition) -> bool {
+    let operation = cluster.status.as_ref().and_then(|status| status.operation.as_ref());
+    operation.is_some_and(|operation| {
+        condition.message.contains(&operation.reason)
+            && operation.waiting_on.as_ref().is_some_and(|wait| condition.message.ends_with(wait))
+    })
+}
+
 fn action(cluster: &KvorumCluster) -> Option<String> {
     let status = status_of(cluster);
     let target = format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -214,9 +222,8 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
     if cluster.spec.paused {
         return Some("Set spec.paused to false to resume repairs and updates.".to_owned());
     }
-    let waiting_on = status.operation.and_then(|operation| operation.waiting_on).unwrap_or_default();
-    if let Some(manual) = waiting_on.strip_prefix("manual action: ") {
-        return Some(manual.to_owned());
+    if status.manual_action.is_some() {
+        return status.manual_action;
     }
     if let Some(message) = user_error(cluster) {
         return Some(message.to_owned());
@@ -225,4 +232,45 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
         .migration?
         .promotion_token
         .map(|_| format!("Stop the writers, then run: kubectl kvorum promote {target}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn summarize(status: Value) -> Summary {
+        let mut cluster = crate::fixture::cluster();
+        cluster.metadata.generation = None;
+        cluster.status = serde_json::from_value(status).unwrap();
+        Summary::new(&cluster, &[])
+    }
+
+    #[test]
+    fn the_action_comes_from_its_field_and_is_shown_once() {
+        let summary = summarize(json!({
+            "manualAction": "revert spec.image",
+            "operation": { "kind": "Roll", "step": "idle", "reason": "halted", "waitingOn": "you to revert it" },
+            "conditions": [{
+                "type": "Degraded", "status": "True", "reason": "Halted", "message": "halted, until you to revert it",
+                "lastTransitionTime": crate::fixture::NOW,
+            }],
+        }));
+        assert_eq!(summary.action.as_deref(), Some("revert spec.image"));
+        assert_eq!((summary.operation.as_deref(), summary.warnings), (Some("halted"), Vec::new()));
+
+        let operation =
+            json!({ "kind": "Roll", "step": "idle", "reason": "halted", "waitingOn": "manual action: x" });
+        assert_eq!(summarize(json!({ "operation": operation })).action, None);
+    }
+
+    #[test]
+    fn the_step_is_shown_unless_the_operation_is_waiting() {
+        for (waiting, expected) in [(true, "deleting"), (false, "deleting; any step")] {
+            let operation = json!({ "kind": "Delete", "step": "any step", "reason": "deleting" });
+            let summary = summarize(json!({ "operation": operation, "waiting": waiting }));
+            assert_eq!(summary.operation.as_deref(), Some(expected));
+        }
+    }
 }

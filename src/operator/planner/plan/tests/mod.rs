@@ -15,6 +15,7 @@ mod model;
 mod nodes;
 mod quarantine;
 mod recovery;
+mod rollout_events;
 mod runs;
 mod stories;
 mod sweep;

@@ -1,0 +1,107 @@
+//! The events and conditions of a rolling update.
+
+use kvorum_api::{ConditionReason, ConditionStatus, ConditionType, Phase};
+
+use super::model::World;
+use crate::observed::Answer;
+use crate::plan::plan;
+use crate::reason::Reason;
+use crate::report::{Event, Outcome, Report, report};
+use crate::settings::Settings;
+use crate::step::Step;
+use crate::validate::as_valid;
+
+/// Reconciles once, and returns the events.
+fn reconcile(world: &mut World) -> Vec<Event> {
+    let previous = world.status.clone();
+    let _ = world.pass(1.0, true);
+    let report = Report { status: (*world.status).clone(), event: world.event.clone() };
+    report.warnings(&previous).into_iter().chain(report.event).collect()
+}
+
+fn condition(world: &World, kind: ConditionType) -> (ConditionStatus, ConditionReason) {
+    let found = world.status.conditions.iter().find(|condition| condition.kind == kind).unwrap();
+    (found.status, found.reason)
+}
+
+fn warnings(events: Vec<Event>) -> Vec<String> {
+    events.into_iter().filter(|event| event.warning).map(|event| event.reason).collect()
+}
+
+/// Returns a cluster in which the update has just stopped its first member.
+fn stopping(replicas: i32) -> World {
+    let mut world = World::settled(replicas);
+    world.spec.snapshot_count = 500;
+    world.settle_until(|plan| matches!(plan.step, Step::Stop { .. }));
+    assert_eq!(reconcile(&mut world), []);
+    world
+}
+
+#[test]
+fn a_routine_update_has_one_event_per_step_and_no_warning() {
+    for (replicas, expected) in [
+        (1, "Stop Start AsSpecified"),
+        (2, "Stop Start MoveLeader Stop Start AsSpecified"),
+        (3, "Stop Start Stop Start MoveLeader Stop Start AsSpecified"),
+    ] {
+        let mut world = World::settled(replicas);
+        world.spec.snapshot_count = 500;
+        let mut events = Vec::new();
+        for _ in 0..60 {
+            // The second reconcile sees what the first one did before the member moves on.
+            for _ in 0..2 {
+                events.extend(reconcile(&mut world));
+                assert!(matches!(world.status.phase, Some(Phase::Changing | Phase::Running)), "{events:#?}");
+            }
+            world.advance_all();
+        }
+        world.assert_at_rest();
+        assert!(events.iter().all(|event| !event.warning), "{events:#?}");
+        let reasons: Vec<_> = events.iter().map(|event| event.reason.as_str()).collect();
+        assert_eq!(reasons.join(" "), expected, "{events:#?}");
+    }
+}
+
+#[test]
+fn a_single_member_is_unavailable_during_its_restart_and_lost_if_that_lasts() {
+    use ConditionStatus::{False, True};
+    let mut world = stopping(1);
+    assert_eq!(condition(&world, ConditionType::Available), (False, ConditionReason::Rolling));
+    for kind in [ConditionType::QuorumLost, ConditionType::Degraded, ConditionType::Recovery] {
+        assert_eq!(condition(&world, kind).0, False, "{kind:?}");
+    }
+    assert_eq!(world.status.operation.as_ref().unwrap().reason, Reason::RestartingForUpdate.to_string());
+    world.wait(60);
+    assert!(warnings(reconcile(&mut world)).contains(&"QuorumLost".to_owned()));
+    assert_eq!(condition(&world, ConditionType::QuorumLost), (True, ConditionReason::QuorumLost));
+}
+
+#[test]
+fn a_new_member_that_does_not_respond_yet_raises_no_warning() {
+    let mut world = stopping(1);
+    world.settle_until(|plan| matches!(plan.step, Step::Start(_)));
+    world.advance_all();
+    let mut observed = world.observe();
+    observed.answers.insert(world.name(0), Answer::Silent { detail: "connection refused".to_owned() });
+    let validated = as_valid(&observed);
+    let plan = plan(&validated, &observed, &[]);
+    let report = report(
+        &observed,
+        Outcome::Planned { validated: &validated, plan: &plan, failed: None, refused: false },
+    );
+    assert_eq!((report.warnings(&observed.status), report.event), (Vec::new(), None));
+}
+
+#[test]
+fn a_failure_during_an_update_is_reported_at_once() {
+    for replicas in [2, 3] {
+        let mut world = stopping(replicas);
+        world.cut_off.insert(world.name(0));
+        assert_eq!(warnings(reconcile(&mut world)).len(), 1, "{replicas} members");
+        assert_eq!(condition(&world, ConditionType::Degraded).0, ConditionStatus::True);
+    }
+    let mut world = stopping(1);
+    world.broken = Some(Settings::of(&world.spec));
+    world.settle();
+    assert_eq!(condition(&world, ConditionType::QuorumLost).0, ConditionStatus::True);
+}
