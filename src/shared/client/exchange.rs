@@ -24,7 +24,15 @@ use super::state::ServerState;
 
 /// Attempts of one call that only reads; between rounds over the endpoints lies [`RETRY_AFTER`].
 const ATTEMPTS_MAX: usize = 100;
-pub(super) const RETRY_AFTER: Duration = Duration::from_millis(25);
+const RETRY_AFTER: Duration = Duration::from_millis(25);
+
+const REDIAL_AFTER_MAX: Duration = Duration::from_millis(500);
+
+/// Returns the pause before dialing again. It grows with the time spent so far, because each attempt can cost the
+/// server a TLS handshake.
+pub(super) fn redial_delay(elapsed: Duration) -> Duration {
+    (elapsed / 2).clamp(RETRY_AFTER, REDIAL_AFTER_MAX)
+}
 
 /// Whether a member may see the request a second time.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,7 +79,7 @@ impl Client {
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        let round = self.endpoints.len();
+        let (round, started) = (self.endpoints.len(), Instant::now());
         let mut attempts = 0;
         let mut last = None;
         loop {
@@ -88,8 +96,9 @@ impl Client {
             if !self.may_try_again(&error, call.repeat, attempts) {
                 return Err(error);
             }
+            let delay = if error.is_unsent() { redial_delay(started.elapsed()) } else { RETRY_AFTER };
             last = Some(error);
-            if attempts % round == 0 && within(deadline, tokio::time::sleep(RETRY_AFTER)).await.is_none() {
+            if attempts % round == 0 && within(deadline, tokio::time::sleep(delay)).await.is_none() {
                 return Err(self.too_late(last, false));
             }
         }

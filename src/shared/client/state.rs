@@ -198,7 +198,9 @@ impl MemberState {
     /// One line for logs and errors: the reason and who is missing.
     #[doc(hidden)]
     pub fn summary(&self) -> String {
-        let missing: Vec<String> = self.waiting_for.iter().map(Waiting::summary).collect();
+        // The reason in a `/kvorum/state` response is already a summary.
+        let missing = self.waiting_for.iter().map(Waiting::summary);
+        let missing: Vec<String> = missing.filter(|member| !self.reason.contains(member)).collect();
         match (self.reason.is_empty(), missing.is_empty()) {
             (_, true) => self.reason.clone(),
             (true, false) => missing.join("; "),
@@ -239,6 +241,14 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_summary_names_each_member_once() {
+        let waiting_for = vec![Waiting::new(MemberId(1), "db-1", vec!["http://db-1".into()], "no response")];
+        let mut state = MemberState { reason: "waiting".into(), waiting_for, ..MemberState::default() };
+        state.reason = state.summary();
+        assert_eq!(state.summary(), "waiting: db-1 at http://db-1: no response");
+    }
 
     #[test]
     fn a_word_of_a_later_version_is_no_error() {

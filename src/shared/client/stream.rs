@@ -10,7 +10,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic_prost::ProstCodec;
 
-use super::exchange::{RETRY_AFTER, answered};
+use super::exchange::{answered, redial_delay};
 use super::{Client, Endpoint, Error};
 
 /// The responses of a streaming RPC. Dropping it cancels the RPC.
@@ -78,10 +78,11 @@ impl Client {
             let requests = || tonic::Request::new(tokio_stream::once(request.clone()));
             match self.at_next(|endpoint| self.stream_at(endpoint, path, requests()).boxed()).await {
                 Err(error) if self.patient && error.is_unsent() => {
-                    if started.elapsed() + 2 * RETRY_AFTER >= self.timeouts.call {
+                    let delay = redial_delay(started.elapsed());
+                    if started.elapsed() + 2 * delay >= self.timeouts.call {
                         return Err(self.too_late(Some(error), false));
                     }
-                    sleep(RETRY_AFTER).await;
+                    sleep(delay).await;
                 }
                 result => return result,
             }

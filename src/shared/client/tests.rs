@@ -165,3 +165,11 @@ async fn a_given_token_is_sent_but_not_printed() {
     assert_eq!(client.dial_http2().await.unwrap().2["token"], "secret");
     assert!(!format!("{client:?}").contains("secret"));
 }
+
+#[test]
+fn a_patient_client_dials_about_twenty_times_in_five_seconds() {
+    let delay = crate::exchange::redial_delay;
+    let attempts = std::iter::successors(Some(Duration::ZERO), |elapsed| Some(*elapsed + delay(*elapsed)));
+    assert_eq!(attempts.take_while(|elapsed| elapsed.as_secs() < 5).count(), 18);
+    assert_eq!(delay(Duration::ZERO), Duration::from_millis(25));
+}
