@@ -101,6 +101,8 @@ impl Session {
                 None if self.command == "watch" && (name == watch::KEY || name == watch::RANGE_END) => {
                     continue;
                 }
+                // These configure the backup commands, and stay exported in a shell that runs others.
+                None if name == "ETCDCTL_STORE" || name.starts_with("ETCDCTL_STORE_") => continue,
                 _ => "unrecognized environment variable",
             };
             warnings += &log_line("warn", warning, &[("environment-variable", &redacted(name, value))]);
@@ -135,7 +137,12 @@ mod tests {
 
     #[test]
     fn variables_set_global_and_group_flags() {
-        let variables = [("ETCDCTL_CLUSTER", "true"), ("ETCDCTL_ENDPOINTS", "a:1,b:2"), ("HOME", "/root")];
+        let variables = [
+            ("ETCDCTL_CLUSTER", "true"),
+            ("ETCDCTL_ENDPOINTS", "a:1,b:2"),
+            ("HOME", "/root"),
+            ("ETCDCTL_STORE", "s3://b"),
+        ];
         let mut session = session("endpoint status", &variables);
         assert_eq!(session.apply_environment().unwrap(), "");
         assert_eq!(session.flags.list("endpoints"), ["a:1", "b:2"]);
