@@ -135,7 +135,13 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
         ports.refuse_grpc();
         stop.cancelled().await;
     }
-    tracing::info!(?ended, "stopping");
+    let reason = match &ended {
+        Ok(Waited::Ended(Ended::Stopped)) => "shutdown requested".to_owned(),
+        Ok(Waited::Ended(Ended::Removed)) => "removed from the cluster".to_owned(),
+        Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason)) => reason.clone(),
+        Err(error) => error.to_string(),
+    };
+    tracing::info!(reason, "stopping");
     match ended {
         // Raft must outlive the requests in flight, because clients do not retry a failed write.
         Ok(Waited::Ended(Ended::Stopped)) => tokio::select! {
