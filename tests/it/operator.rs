@@ -74,6 +74,8 @@ fn a_document_becomes_a_cluster_that_changes_one_member_at_a_time() {
         let shrunk = local.settle(&spec(3, 5000), 3).await;
         assert_eq!(voters(&shrunk), ["db-0", "db-1", "db-2"]);
         assert!(local.told().contains("transfer leadership from db-5"), "{}", local.told());
+        let endpoints = format!("Endpoints      {}\n", shrunk.endpoints.join(","));
+        assert!(local.told().contains(&endpoints), "{}", local.told());
         load.progress(50, SETTLES_WITHIN).await;
         // Nobody asked the servers before they would agree.
         assert!(!local.told().contains("unhealthy cluster"), "{}", local.told());

@@ -43,7 +43,7 @@ impl Document {
     fn parse(&mut self, old: Option<(&str, &KvorumClusterSpec)>) -> Result<KvorumCluster, Invalid> {
         let read = yaml::read_file(&self.path, InvalidBytes::Replace);
         self.seen = read.as_ref().ok().cloned();
-        let text = read.map_err(|error| Invalid(vec![format!("{}: {error}", self.path.display())]))?;
+        let text = read.map_err(|error| Invalid(vec![format!("cannot read the file: {error}")]))?;
         let cluster = document(&text, old.map(|(_, spec)| spec))?;
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         match old {

@@ -42,11 +42,13 @@ pub(super) struct Screen {
     /// Lines of the table that stand there now, to be drawn over.
     drawn: usize,
     table: Vec<String>,
+    /// The client URLs that were printed last. A terminal shows them in the table instead.
+    endpoints: Vec<String>,
 }
 
 impl Screen {
     pub(super) fn new() -> Self {
-        Self { terminal: io::stdout().is_terminal(), drawn: 0, table: Vec::new() }
+        Self { terminal: io::stdout().is_terminal(), drawn: 0, table: Vec::new(), endpoints: Vec::new() }
     }
 
     /// A line of history, which stays.
@@ -62,9 +64,17 @@ impl Screen {
         self.frame(&lines, table);
     }
 
-    /// The table as it is now; drawn only on a terminal.
+    /// Draws the table on a terminal. Otherwise prints the client URLs when they change.
     pub(super) fn show(&mut self, view: &View<'_>) {
         if !self.terminal {
+            if !view.status.endpoints.is_empty() && self.endpoints != view.status.endpoints {
+                self.endpoints.clone_from(&view.status.endpoints);
+                self.say(&Event {
+                    warning: false,
+                    reason: "Endpoints".to_owned(),
+                    note: self.endpoints.join(","),
+                });
+            }
             return;
         }
         let size = size();
