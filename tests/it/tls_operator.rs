@@ -95,6 +95,28 @@ fn rotation_waits_for_every_member_and_fails_no_write() {
     });
 }
 
+#[test]
+fn rotation_finishes_with_auth_enabled() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let spec = |generation| {
+            format!(
+                "{{replicas: 1, auth: {{}}, tls: {{caGeneration: {generation}, rotationGraceSeconds: 2}}}}"
+            )
+        };
+        let mut local = Local::born(bench, &spec(0)).await;
+        assert!(local.status().unwrap().auth.unwrap().enabled);
+        let old = client_secret(&local);
+        local.write(&spec(1));
+        until("the old CA to be retired", SETTLES_WITHIN, async || {
+            let (_, reason) = condition(&local.status()?, ConditionType::TLSReady);
+            let is_retired = !client_secret(&local).ca.contains(old.ca.trim());
+            holds(is_retired && reason == ConditionReason::CertificatesValid, reason)
+        })
+        .await;
+        local.stop().await;
+    });
+}
+
 /// Enables and disables TLS under load, and kills the operator meanwhile.
 fn turn_on_and_off(replicas: usize) {
     our_story(Turn::Shared, LIMIT, async move |bench| {

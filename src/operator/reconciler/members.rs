@@ -385,7 +385,7 @@ impl Members {
         self.client(url.ok_or(Error::NoEndpoint)?)
     }
 
-    fn client(&self, url: &str) -> Result<Client, Error> {
+    pub(crate) fn client(&self, url: &str) -> Result<Client, Error> {
         let client = self.connection(url)?;
         Ok(match self.credential.lock().clone() {
             Some(credential) => client.with_credential(credential),

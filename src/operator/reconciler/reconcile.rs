@@ -215,7 +215,8 @@ impl<P: Platform> Reconciler<P> {
         self.auth().load_credential(&mut observed).await;
         observed.answers = self.ask_members(&observed).await;
         self.members.survey(&mut observed).await;
-        observed.tls = Box::pin(self.certificates.sync(&self.platform, &self.tenure, &observed)).await;
+        observed.tls =
+            Box::pin(self.certificates.sync(&self.platform, &self.tenure, &self.members, &observed)).await;
         self.importer.observe(&self.platform, &self.members, &mut observed).await;
         observed.registry.token = self.members.token(&observed).await;
         observed.start_failures = self.failures.lock().starts();

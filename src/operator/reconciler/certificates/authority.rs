@@ -9,6 +9,7 @@ use rcgen::{
 use time::OffsetDateTime;
 
 use super::profile::{DAY, Profile, Role};
+use super::verified::verify_cached;
 use crate::platform::{Secret, SecretData};
 
 /// Certificates start this many seconds in the past, to tolerate clock skew.
@@ -38,7 +39,7 @@ impl Authorities {
         let renew = |name: &str| {
             let ca = text(&format!("{name}-ca.crt"));
             let stored = Bundle { certificate: ca.clone(), key: text(&format!("{name}-ca.key")), ca };
-            let is_fresh = stored.verify(&[], now).is_ok_and(|ca| ca.not_after - now > lifetime / 3);
+            let is_fresh = verify_cached(&stored, &[], now).is_ok_and(|ca| ca.not_after - now > lifetime / 3);
             match is_fresh && spec.ca_generation <= generation {
                 true => Ok(stored),
                 false => new_ca(&format!("{cluster} {name} CA"), now, lifetime),
@@ -69,7 +70,7 @@ impl Authorities {
         let ca = if profile.role == Role::Peer { &self.peer } else { &self.client };
         let lifetime = i64::from(spec.certificate_validity_days) * DAY;
         let is_fresh = |bundle: &Bundle| {
-            bundle.verify(profile.role.usages(), now).is_ok_and(|issued| {
+            verify_cached(bundle, profile.role.usages(), now).is_ok_and(|issued| {
                 issued.names == profile.names
                     && issued.not_after - issued.not_before == lifetime + BACKDATE
                     && issued.not_after - now > lifetime / 3
@@ -88,7 +89,7 @@ impl Authorities {
             Usage::Client => ExtendedKeyUsagePurpose::ClientAuth,
         }));
         let issuer = Issuer::from_ca_cert_pem(&ca.certificate, KeyPair::from_pem(&ca.key)?)?;
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         let certificate = params.signed_by(&key, &issuer)?.pem();
         Ok(Bundle { certificate, key: key.serialize_pem(), ca: ca.certificate.clone() })
     }
@@ -99,9 +100,14 @@ fn new_ca(name: &str, now: i64, lifetime: i64) -> Result<Bundle, rcgen::Error> {
     let mut params = params(&format!("{name} {:08x}", rand::random::<u32>()), Vec::new(), now, lifetime)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let certificate = params.self_signed(&key)?.pem();
     Ok(Bundle { ca: certificate.clone(), certificate, key: key.serialize_pem() })
+}
+
+/// rcgen's default is P-384, whose signatures take over ten times as long to check.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn params(
@@ -116,4 +122,19 @@ fn params(
     params.distinguished_name.push(DnType::CommonName, common_name);
     (params.not_before, params.not_after) = (time(now - BACKDATE)?, time(now + lifetime)?);
     Ok(params)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_p256() {
+        let (spec, now) = (TlsSpec::default(), 1_800_000_000);
+        let authorities = Authorities::renew(None, "db", &spec, now).unwrap();
+        let leaf = authorities.issue(&Profile::of_user("db", "app"), None, &spec, now).unwrap();
+        for bundle in [&authorities.peer, &authorities.client, &leaf] {
+            assert_eq!(KeyPair::from_pem(&bundle.key).unwrap().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+        }
+    }
 }

@@ -15,15 +15,14 @@ mod source;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod verified;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kvorum_api::{CertificateStatus, ConditionReason};
-use kvorum_client::{Client, Names, Timeouts};
 use kvorum_planner::tls::{TlsFault, TlsView, is_in_use, member_secret_name};
 use kvorum_tls::{Bundle, Connector};
 use parking_lot::Mutex;
@@ -31,12 +30,11 @@ use parking_lot::Mutex;
 use self::deployment::Deployment;
 use self::profile::{Profile, Role, fault, is_expiring, verify};
 use self::sync::{Context, Faults};
+use crate::members::Members;
 use crate::names::MemberName;
 use crate::observed::Observed;
 use crate::platform::Platform;
 use crate::tenure::Tenure;
-
-const PROBE: Timeouts = Timeouts { dial: Duration::from_secs(1), call: Duration::from_secs(2) };
 
 /// The operator's clock follows the API server's Date header, so it can trail a certificate that was just issued.
 const CLOCK_LAG_SECONDS: i64 = 2;
@@ -84,6 +82,7 @@ impl Certificates {
         &self,
         platform: &impl Platform,
         tenure: &Tenure,
+        members: &Members,
         observed: &Observed,
     ) -> TlsView {
         if !is_in_use(observed) {
@@ -96,7 +95,7 @@ impl Certificates {
             return context.view(None, &Delivery::new(), faults);
         };
         let mut deployment = stored.as_ref().and_then(Deployment::parse);
-        let mut delivery = self.probe_members(observed, deployment.as_ref()).await;
+        let mut delivery = Self::probe_members(members, observed, deployment.as_ref()).await;
         // While TLS is being turned off the source is unknown, so valid certificates are left alone.
         let is_valid = |deployment: &Deployment| {
             Role::ALL.iter().all(|role| deployment.bundle(*role).verify(role.usages(), context.now).is_ok())
@@ -119,7 +118,11 @@ impl Certificates {
 
     /// Asks members what they have loaded: all of them during a rotation, and otherwise the unhealthy ones.
     /// A member without a Pod is left out, because its next Pod mounts the current Secret.
-    async fn probe_members(&self, observed: &Observed, deployment: Option<&Deployment>) -> Delivery {
+    async fn probe_members(
+        members: &Members,
+        observed: &Observed,
+        deployment: Option<&Deployment>,
+    ) -> Delivery {
         let mut probes = Vec::new();
         for (member, process) in &observed.processes {
             if process.settings.tls().mode.is_off() {
@@ -128,10 +131,12 @@ impl Certificates {
             let probe = async move {
                 let is_healthy = observed.told_by(member)?.healthy;
                 let deployment = deployment.filter(|deployment| deployment.is_rotating() || !is_healthy)?;
-                let (_, connector) = self.connector.lock().clone()?;
-                let client =
-                    Client::connect_to_peer(Names::default(), connector, &process.ask_at, PROBE).ok()?;
+                // With auth on, this route needs the operator's credential.
+                let client = members.client(process.ask_at.as_ref()?).ok()?;
                 let response = client.http_get(kvorum_tls::DIGESTS_PATH).await.ok()?;
+                if !response.is_success() {
+                    tracing::warn!(%member, code = response.code, "member did not report its certificates");
+                }
                 Some(deployment.is_loaded(&serde_json::from_slice(&response.body).ok()?))
             };
             // The Pod of a removed member can stay Terminating for as long as its node is down.

@@ -5,6 +5,7 @@ use kvorum_planner::tls::TlsFault;
 use kvorum_tls::{Bundle, BundleError, CertificateNames, Usage, Verified};
 use serde::{Deserialize, Serialize};
 
+use super::verified::verify_cached;
 use crate::build::client_name;
 use crate::names::Addressing;
 use crate::observed::Observed;
@@ -135,7 +136,7 @@ fn member_hosts(observed: &Observed) -> String {
 }
 
 pub(super) fn verify(role: Role, secret: &str, bundle: &Bundle, now: i64) -> Result<Verified, TlsFault> {
-    bundle.verify(role.usages(), now).map_err(|error| match error {
+    verify_cached(bundle, role.usages(), now).map_err(|error| match error {
         BundleError::Expired(_) => {
             fault(ConditionReason::CertificateExpired, role, secret, &format!("{error}; renew it"))
         }

@@ -17,6 +17,7 @@ use kvorum_tls::Bundle;
 use serde::{Deserialize, Serialize};
 
 use super::profile::{Role, is_expiring};
+use super::verified::verify_cached;
 
 /// The progress of a CA rotation. Times are in Unix seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +75,7 @@ pub(super) fn advance(
     let added: Vec<_> = wanted.iter().filter(|ca| !trusted.contains(ca)).cloned().collect();
     let all = trusted.concat() + &added.concat();
     let has_old_ca = trusted.iter().any(|ca| !wanted.contains(ca));
-    let verify = |bundle: &Bundle| bundle.verify(role.usages(), now);
+    let verify = |bundle: &Bundle| verify_cached(bundle, role.usages(), now);
     let retiring = |since| Deployed { bundle: desired.with_ca(&all), phase: Phase::Retiring { since } };
     // Handshakes already fail, so there is nothing to wait for.
     let Ok(current) = verify(&deployed.bundle) else {

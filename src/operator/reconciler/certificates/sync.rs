@@ -13,6 +13,7 @@ use super::deployment::{Deployment, TLS_KEYS, bundle_data, read_bundle};
 use super::profile::{Profile, Role, fault};
 use super::rotation::{Phase, Progress, advance};
 use super::source::Source;
+use super::verified::verify_cached;
 use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, Secret, SecretData};
 use crate::reconcile::chain;
@@ -139,7 +140,8 @@ impl<P: Platform> Context<'_, P> {
         for (user, bundle) in &desired.users {
             let accepted = bundle.as_ref().filter(|bundle| {
                 !matches!(client.phase, Phase::Trusting { .. })
-                    && bundle.with_ca(&client.bundle.ca).verify(Role::Client.usages(), self.now).is_ok()
+                    && verify_cached(&bundle.with_ca(&client.bundle.ca), Role::Client.usages(), self.now)
+                        .is_ok()
             });
             result = result.and(self.publish_one(&self.user_secret(user), accepted, &shared.ca).await);
         }

@@ -88,7 +88,7 @@ impl Cluster {
     /// Reconciles `seconds` later, with a newly started operator.
     async fn sync_after(&mut self, seconds: i64) -> TlsView {
         self.observed.now = timestamp(self.now() + seconds);
-        Certificates::default().sync(self, &Tenure::Unbounded, &self.observed).await
+        Certificates::default().sync(self, &Tenure::Unbounded, &Members::default(), &self.observed).await
     }
 
     fn deployed(&self) -> Deployment {

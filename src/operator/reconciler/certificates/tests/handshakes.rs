@@ -1,12 +1,12 @@
 //! How a failed handshake reaches the planner, with real TLS on loopback.
 
+use kvorum_client::{Client, Names, Timeouts};
 use kvorum_tls::{Acceptor, KeyPairFiles, Protocol, Protocols, ServerOptions, Side, Workers};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::members::Members;
 use crate::{Answer, Process, ProcessState, Settings};
 
 const RUNNING: &[Protocol] = &[Protocol::Http2, Protocol::Http1];
@@ -112,8 +112,13 @@ async fn a_rejected_certificate_of_either_side_reaches_the_planner() {
                 (error, _) => panic!("{case}: {error:?}"),
             }
 
-            let client =
-                Client::connect_to_peer(Names::default(), connector(operator), [&server.url], PROBE).unwrap();
+            let client = Client::connect_to_peer(
+                Names::default(),
+                connector(operator),
+                [&server.url],
+                Timeouts::default(),
+            )
+            .unwrap();
             client.status().await.unwrap_err();
             if offered == STARTING {
                 assert_eq!(client.take_certificate_rejection(), None, "{case}");
