@@ -178,7 +178,11 @@ fn is_due<K: Serialize>(live: Option<&K>, wanted: &K, needed: bool) -> bool {
 fn holds(live: &Value, wanted: &Value) -> bool {
     match (live, wanted) {
         (Value::Object(live), Value::Object(wanted)) => {
-            wanted.iter().all(|(key, value)| live.get(key).is_some_and(|held| holds(held, value)))
+            // An extra label in a selector would deselect the members.
+            let matches = |key: &str, live, wanted| {
+                if key == "selector" { live == wanted } else { holds(live, wanted) }
+            };
+            wanted.iter().all(|(key, value)| live.get(key).is_some_and(|live| matches(key, live, value)))
         }
         (Value::Array(live), Value::Array(wanted)) => {
             wanted.iter().all(|value| live.iter().any(|held| holds(held, value)))

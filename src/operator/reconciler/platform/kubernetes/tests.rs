@@ -149,6 +149,24 @@ fn each_difference_is_named() {
 
 /// A Service of an earlier resource of the same name is taken over, or it would go with that one.
 #[test]
+fn an_extra_label_in_a_selector_is_drift() {
+    let drifts = drifts(|found, _| {
+        let service = found.services.get_mut("db-client").unwrap().spec.as_mut().unwrap();
+        service.selector.as_mut().unwrap().insert("team".into(), "storage".into());
+        let budget = found.budgets.get_mut("db").unwrap().spec.as_mut().unwrap();
+        budget
+            .selector
+            .as_mut()
+            .unwrap()
+            .match_labels
+            .as_mut()
+            .unwrap()
+            .insert("team".into(), "storage".into());
+    });
+    assert_eq!(drifts, ["Service db-client", "PodDisruptionBudget db"]);
+}
+
+#[test]
 fn another_owner_is_drift() {
     let drifts = drifts(|found, _| {
         let service = found.services.get_mut("db-client").unwrap();
