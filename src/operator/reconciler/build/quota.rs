@@ -34,6 +34,12 @@ impl Values {
     }
 }
 
+/// Returns the volume size to derive a quota from. Capacity beyond the spec raises the quota at most to the server's
+/// default, because a replacement member's volume may have only the size in the spec.
+pub(crate) fn usable_bytes(capacity: f64, requested: f64) -> f64 {
+    capacity.min(requested.max(5.0 * GIB))
+}
+
 /// Returns the quota for a volume of `disk` bytes, or `None` if that is the server's default.
 pub(crate) fn quota_bytes(disk: f64, values: Values) -> Option<u64> {
     let quota = match values {
@@ -74,6 +80,15 @@ mod tests {
         assert_eq!(quotas(1.0), [Some(256 << 20); 2]);
         assert_eq!(quotas(5.0), [None; 2]);
         assert_eq!(quotas(21.0), [None, Some(8 << 30)]);
+    }
+
+    #[test]
+    fn an_oversized_volume_gets_the_quota_of_a_replacement() {
+        let quota =
+            |capacity, requested| quota_bytes(usable_bytes(capacity * GIB, requested * GIB), Values::OnDisk);
+        assert_eq!(quota(100.0, 8.0), quota(8.0, 8.0));
+        assert_eq!([quota(100.0, 5.0), quota(100.0, 1.0)], [None; 2]);
+        assert_eq!(quota(1.0, 8.0), Some(256 << 20));
     }
 
     #[test]

@@ -210,8 +210,9 @@ impl Kubernetes {
 
     /// Builds a member's Pod for the actual size of its volume, which may be smaller than the spec's.
     pub(super) fn build_pod(&self, validated: &Validated, found: &Found, launch: &Launch) -> Pod {
-        let disk =
-            found.claims.get(&launch.member).and_then(size).or_else(|| bytes(&validated.spec.storage.size));
+        let requested = bytes(&validated.spec.storage.size);
+        let capacity = found.claims.get(&launch.member).and_then(size).or(requested);
+        let disk = capacity.map(|capacity| build::usable_bytes(capacity, requested.unwrap_or(capacity)));
         let values = build::Values::of(&found.cluster, &self.image.name);
         let quota = disk.and_then(|disk| build::quota_bytes(disk, values));
         build::pod_with_quota(validated, launch, &self.image_of(&found.cluster), quota)
