@@ -14,6 +14,9 @@ use kvorum::telemetry::logs;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Manages etcd-compatible clusters described by KvorumCluster resources.
 #[derive(Parser)]
 #[command(name = "kvorum-operator", version)]
@@ -43,6 +46,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    // Huge pages would keep freed memory resident.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -5,6 +5,7 @@
 
 mod backups;
 mod changes;
+mod cluster_metrics;
 mod election;
 mod health;
 mod metrics;
@@ -30,7 +31,7 @@ use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
 use rand::Rng;
 use rustix::process::{Rlimit, getrlimit, setrlimit};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
 use self::changes::changes;
@@ -47,6 +48,9 @@ use super::reconcile::{Pass, Reconciler, chain};
 use super::tenure::Tenure;
 use kvorum_api::KvorumCluster;
 use kvorum_core::clock::SystemClock;
+
+/// Without a limit, an overloaded operator would find every member slow and start all reconciles at once.
+const WAITING_PER_TURN: usize = 8;
 
 /// Why the operator stopped.
 #[derive(Debug, thiserror::Error)]
@@ -78,6 +82,8 @@ struct Context {
     /// For each pass that may be under way at the same time. The controller's own limit would take those first that
     /// came last, and whoever came first would wait for as long as others have something to do.
     turns: Semaphore,
+    /// Limits the reconciles that have released their turn while they wait for a member.
+    waiting: Semaphore,
     operator_namespace: String,
 }
 
@@ -176,6 +182,7 @@ async fn control(
         failures: Mutex::default(),
         operator_namespace: options.lease_namespace.clone(),
         turns: Semaphore::new(options.concurrency.into()),
+        waiting: Semaphore::new(usize::from(options.concurrency) * WAITING_PER_TURN),
     });
     let namespaces = options.namespaces();
     let places: Vec<_> =
@@ -257,22 +264,31 @@ fn cluster_of(claim: PersistentVolumeClaim) -> Option<ObjectRef<GuardedCluster>>
     Some(ObjectRef::new(cluster).within(&claim.namespace()?))
 }
 
+/// Waits for a worker. The large futures are boxed only after that, because a whole fleet can be waiting.
 async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Action, PlatformError> {
     if let Err(invalid) = &cluster.0 {
-        return Ok(unreadable::report(&context, &cluster, &invalid.error).await);
+        return Ok(Box::pin(unreadable::report(&context, &cluster, &invalid.error)).await);
     }
     let called = Instant::now();
     let Ok(turn) = context.turns.acquire().await else { return Ok(Action::await_change()) };
+    Box::pin(reconcile(&cluster, &context, turn, called.elapsed())).await
+}
+
+async fn reconcile(
+    cluster: &GuardedCluster,
+    context: &Context,
+    turn: SemaphorePermit<'_>,
+    queued: Duration,
+) -> Result<Action, PlatformError> {
     let began = Instant::now();
     context.metrics.pass_began();
-    let reconciler = context.reconciler(&cluster);
-    // The future is large, and the controller moves it through several stack frames.
+    let reconciler = context.reconciler(cluster);
     let (waits_for_member, mut running) = (reconciler.waits_for_member(), Box::pin(reconciler.pass()));
     let outcome = tokio::select! {
         outcome = &mut running => outcome,
         () = waits_for_member => {
             // After a node failure, timeouts in many clusters would otherwise delay the repair of all.
-            drop(turn);
+            let _permit = context.waiting.try_acquire().unwrap_or(turn);
             running.await
         }
     };
@@ -292,8 +308,8 @@ async fn pass(cluster: Arc<GuardedCluster>, context: Arc<Context>) -> Result<Act
     if let Some(failure) = pass.failure {
         return Err(failure);
     }
-    context.failures.lock().remove(&ObjectRef::from_obj(&*cluster));
-    Ok(Action::requeue(next_reconcile(&pass, began - called, context.server.clock.now())))
+    context.failures.lock().remove(&ObjectRef::from_obj(cluster));
+    Ok(Action::requeue(next_reconcile(&pass, queued, context.server.clock.now())))
 }
 
 impl Context {

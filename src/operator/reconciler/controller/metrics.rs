@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_api::{CertificateStatus, ConditionStatus, ConditionType, MemberHealth, MemberRole};
 use parking_lot::Mutex;
 use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
@@ -12,6 +11,7 @@ use prometheus::{
 use tokio::time::Instant;
 
 use super::backups::BackupMetrics;
+use super::cluster_metrics::ClusterMetrics;
 use crate::reconcile::Pass;
 use crate::step::Step;
 
@@ -43,26 +43,8 @@ pub(super) struct Metrics {
     lease_age: IntGaugeVec,
     /// When this replica last saw a Lease change.
     leases: Arc<Mutex<HashMap<String, Instant>>>,
-    /// By namespace and name. Made into series when somebody asks: a pass must not cost the more the more clusters there
-    /// are.
-    clusters: Arc<Mutex<HashMap<(String, String), Seen>>>,
-    ready: IntGaugeVec,
-    conditions: IntGaugeVec,
-    members: IntGaugeVec,
-    applied: IntGaugeVec,
-    lag: IntGaugeVec,
-    certificate_expiry: IntGaugeVec,
+    clusters: ClusterMetrics,
     pub(super) backups: BackupMetrics,
-}
-
-/// What the last pass over a cluster saw, as far as it is told in numbers. Nothing, where nobody knows how it is.
-#[derive(Debug, Default)]
-struct Seen {
-    conditions: Vec<(ConditionType, ConditionStatus)>,
-    members: Vec<(MemberRole, MemberHealth)>,
-    /// The last entry of the log that each member has applied, and the last that it has.
-    logs: Vec<(String, u64, u64)>,
-    certificates: Vec<CertificateStatus>,
 }
 
 impl Metrics {
@@ -120,33 +102,7 @@ impl Metrics {
                 &["name"],
             )?,
             leases: Arc::default(),
-            clusters: Arc::default(),
-            ready: gauges("kvorum_cluster_ready", "Whether the cluster is Ready", &["namespace", "name"])?,
-            conditions: gauges(
-                "kvorum_cluster_condition",
-                "Cluster conditions; 1 for the current status of each",
-                &["namespace", "name", "condition", "status"],
-            )?,
-            members: gauges(
-                "kvorum_cluster_members",
-                "Number of cluster members",
-                &["namespace", "name", "role", "health"],
-            )?,
-            applied: gauges(
-                "kvorum_member_applied_index",
-                "Last Raft log index that the member has applied",
-                &["namespace", "name", "member"],
-            )?,
-            lag: gauges(
-                "kvorum_member_lag_entries",
-                "Log entries by which the member lags behind the most advanced member",
-                &["namespace", "name", "member"],
-            )?,
-            certificate_expiry: gauges(
-                "kvorum_cluster_certificate_expiration_timestamp_seconds",
-                "When a certificate or its CA expires",
-                &["namespace", "name", "certificate", "type"],
-            )?,
+            clusters: ClusterMetrics::default(),
             backups: BackupMetrics::new(&registry)?,
             registry,
         };
@@ -162,18 +118,12 @@ impl Metrics {
         self.registry.register(Box::new(self.request_seconds.clone()))?;
         self.registry.register(Box::new(self.steps.clone()))?;
         self.registry.register(Box::new(self.concurrency.clone()))?;
-        self.registry.register(Box::new(self.conditions.clone()))?;
         self.registry.register(Box::new(self.passes.clone()))?;
         self.registry.register(Box::new(self.errors.clone()))?;
         self.registry.register(Box::new(self.seconds.clone()))?;
         self.registry.register(Box::new(self.active.clone()))?;
         self.registry.register(Box::new(self.leader.clone()))?;
         self.registry.register(Box::new(self.lease_age.clone()))?;
-        self.registry.register(Box::new(self.ready.clone()))?;
-        self.registry.register(Box::new(self.members.clone()))?;
-        self.registry.register(Box::new(self.applied.clone()))?;
-        self.registry.register(Box::new(self.lag.clone()))?;
-        self.registry.register(Box::new(self.certificate_expiry.clone()))?;
         let process = prometheus::process_collector::ProcessCollector::for_self();
         self.registry.register(Box::new(process))
     }
@@ -218,15 +168,7 @@ impl Metrics {
     /// What is only numbers, and moves with the load of clients, is here and not in the status.
     pub(super) fn cluster(&self, pass: &Pass) {
         self.steps(pass);
-        let (cluster, status) = (&pass.observed.cluster, &pass.report.status);
-        let logs = pass.observed.told().map(|(name, told)| (name.to_string(), told.applied.0, told.last.0));
-        let seen = Seen {
-            conditions: status.conditions.iter().map(|held| (held.kind, held.status)).collect(),
-            members: status.members.iter().map(|member| (member.role, member.health)).collect(),
-            logs: logs.collect(),
-            certificates: status.tls.as_ref().map(|tls| tls.certificates.clone()).unwrap_or_default(),
-        };
-        self.clusters.lock().insert((cluster.namespace.clone(), cluster.name.clone()), seen);
+        self.clusters.observe(pass);
     }
 
     fn steps(&self, pass: &Pass) {
@@ -241,12 +183,12 @@ impl Metrics {
 
     /// Nobody knows how it is, and to call it ready would lie.
     pub(super) fn unseen(&self, namespace: &str, name: &str) {
-        self.clusters.lock().insert((namespace.to_owned(), name.to_owned()), Seen::default());
+        self.clusters.mark_unknown(namespace, name);
     }
 
     /// Nothing more is told of this cluster: a series that nobody feeds any more would lie.
     pub(super) fn forget(&self, namespace: &str, name: &str) {
-        self.clusters.lock().remove(&(namespace.to_owned(), name.to_owned()));
+        self.clusters.remove(namespace, name);
     }
 
     /// All numbers in the text format.
@@ -258,47 +200,11 @@ impl Metrics {
             let age = i64::try_from(changed.elapsed().as_secs()).unwrap_or(i64::MAX);
             self.lease_age.with_label_values(&[lease]).set(age);
         }
-        // Held until all is gathered: whoever asks meanwhile would make the series anew.
-        let clusters = self.clusters.lock();
-        for vector in
-            [&self.ready, &self.conditions, &self.members, &self.applied, &self.lag, &self.certificate_expiry]
-        {
-            vector.reset();
-        }
-        clusters.iter().for_each(|((namespace, name), seen)| self.tell(namespace, name, seen));
         self.backups.refresh();
-        let gathered = self.registry.gather();
-        drop(clusters);
         let mut text = Vec::new();
-        TextEncoder::new().encode(&gathered, &mut text)?;
+        TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
+        self.clusters.encode(&mut text)?;
         Ok(text)
-    }
-
-    fn tell(&self, namespace: &str, name: &str, seen: &Seen) {
-        let is_ready = seen.conditions.contains(&(ConditionType::Ready, ConditionStatus::True));
-        self.ready.with_label_values(&[namespace, name]).set(is_ready.into());
-        for (kind, status) in &seen.conditions {
-            let (kind, status) = (format!("{kind:?}"), format!("{status:?}"));
-            self.conditions.with_label_values(&[namespace, name, &kind, &status]).set(1);
-        }
-        for (role, health) in &seen.members {
-            let (role, health) = (format!("{role:?}"), format!("{health:?}"));
-            self.members.with_label_values(&[namespace, name, &role, &health]).inc();
-        }
-        for certificate in &seen.certificates {
-            for (kind, time) in [("leaf", &certificate.not_after), ("ca", &certificate.ca_not_after)] {
-                let labels = [namespace, name, &certificate.name, kind];
-                self.certificate_expiry.with_label_values(&labels).set(time.0.as_second());
-            }
-        }
-        let newest = seen.logs.iter().map(|(_, _, last)| *last).max().unwrap_or_default();
-        let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-        for (member, applied, _) in &seen.logs {
-            self.applied.with_label_values(&[namespace, name, member]).set(number(*applied));
-            self.lag
-                .with_label_values(&[namespace, name, member])
-                .set(number(newest.saturating_sub(*applied)));
-        }
     }
 }
 
@@ -333,19 +239,6 @@ mod tests {
         let a_minute_ago = Instant::now().checked_sub(Duration::from_secs(60));
         metrics.lease_changed("kvorum-operator", a_minute_ago.expect("this machine runs for longer"));
         metrics.request("10.0.0.1:443", "PATCH", "200", Duration::from_millis(3));
-        for name in ["db", "gone", "hidden"] {
-            let seen = Seen {
-                conditions: vec![(ConditionType::Ready, ConditionStatus::True)],
-                members: vec![(MemberRole::Voter, MemberHealth::Healthy); 2],
-                logs: vec![("db-0".to_owned(), 7, 9), ("db-1".to_owned(), 8, 8)],
-                ..Seen::default()
-            };
-            metrics.clusters.lock().insert(("prod".to_owned(), name.to_owned()), seen);
-        }
-        // Asked for once before: what is not so any more is gone from the next answer.
-        metrics.text().unwrap();
-        metrics.forget("prod", "gone");
-        metrics.unseen("prod", "hidden");
         let text = String::from_utf8(metrics.text().unwrap()).unwrap();
         for line in [
             "controller_runtime_reconcile_total{controller=\"kvorumcluster\",result=\"error\"} 1",
@@ -356,17 +249,9 @@ mod tests {
             "rest_client_request_duration_seconds_count{host=\"10.0.0.1:443\",verb=\"PATCH\"} 1",
             "leader_election_master_status{name=\"kvorum-operator\"} 1",
             "kvorum_operator_lease_age_seconds{name=\"kvorum-operator\"} 6",
-            "kvorum_cluster_ready{name=\"db\",namespace=\"prod\"} 1",
-            "kvorum_cluster_condition{condition=\"Ready\",name=\"db\",namespace=\"prod\",status=\"True\"} 1",
-            "kvorum_cluster_members{health=\"Healthy\",name=\"db\",namespace=\"prod\",role=\"Voter\"} 2",
-            "kvorum_member_applied_index{member=\"db-0\",name=\"db\",namespace=\"prod\"} 7",
-            "kvorum_member_lag_entries{member=\"db-0\",name=\"db\",namespace=\"prod\"} 2",
-            "kvorum_cluster_ready{name=\"hidden\",namespace=\"prod\"} 0",
             "process_resident_memory_bytes ",
         ] {
             assert!(text.contains(line), "{line} is not in\n{text}");
         }
-        assert!(!text.contains("gone"), "{text}");
-        assert!(!text.contains("name=\"hidden\",namespace=\"prod\",status"), "{text}");
     }
 }

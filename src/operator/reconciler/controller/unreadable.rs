@@ -84,6 +84,7 @@ mod tests {
             failures: Mutex::default(),
             operator_namespace: "kvorum-system".into(),
             turns: Semaphore::new(1),
+            waiting: Semaphore::new(1),
         });
         let mut reconciles = passes(context, None, CancellationToken::new()).1.boxed();
         let find = |part: &str| writes.lock().iter().find(|(path, _)| path.contains(part)).cloned();

@@ -41,7 +41,7 @@ pub(super) struct Cache<K> {
 }
 
 enum Watch<K> {
-    Listing { since: Instant, objects: Vec<K> },
+    Listing { since: Instant, objects: Vec<Box<K>> },
     Running { since: Instant },
 }
 
@@ -114,7 +114,7 @@ impl<K: Object> Cache<K> {
         entry.records.retain(|record| record.received_at >= sent_at && record.version > list_version);
         for object in objects {
             if entry.position(&object.name_any()).is_none() {
-                entry.records.push(Record::listed(object, sent_at));
+                entry.records.push(Record::new(compact(&object), sent_at));
             }
         }
         (entry.list_version, entry.listed_at) = (list_version, Some(sent_at));
@@ -148,7 +148,7 @@ impl<K: Object> Cache<K> {
 
     pub(super) fn add_initial(&mut self, namespace: Option<&str>, object: &K) {
         if let Some(Watch::Listing { objects, .. }) = self.watches.get_mut(&namespace.map(str::to_owned)) {
-            objects.push(object.clone());
+            objects.push(compact(object));
         }
     }
 
@@ -164,10 +164,10 @@ impl<K: Object> Cache<K> {
             }
         }
         for object in objects {
-            let Some(scope) = scope_of(&object) else { continue };
+            let Some(scope) = scope_of(&*object) else { continue };
             let entry = self.entry_mut(scope);
             if entry.invalidated_at.is_none() {
-                entry.records.push(Record::listed(object, now));
+                entry.records.push(Record::new(object, now));
             }
         }
         self.watches.insert(key, Watch::Running { since: now });
@@ -253,7 +253,7 @@ impl<K: Object> Entry<K> {
             None => version > self.list_version,
         };
         if is_newer {
-            let object = exists.then(|| without_managed_fields(object.clone()));
+            let object = exists.then(|| compact(object));
             self.records.retain(|record| record.name != name);
             self.records.push(Record { name, version, received_at: now, object });
         }
@@ -261,9 +261,9 @@ impl<K: Object> Entry<K> {
 }
 
 impl<K: Object> Record<K> {
-    fn listed(object: K, received_at: Instant) -> Self {
+    fn new(object: Box<K>, received_at: Instant) -> Self {
         let version = parse_version(object.meta().resource_version.as_deref()).unwrap_or_default();
-        Self { name: object.name_any(), version, received_at, object: Some(without_managed_fields(object)) }
+        Self { name: object.name_any(), version, received_at, object: Some(object) }
     }
 }
 
@@ -275,9 +275,12 @@ fn is_within(time: Option<Instant>, age: Duration, now: Instant) -> bool {
     time.is_some_and(|time| now.saturating_duration_since(time) < age)
 }
 
-fn without_managed_fields<K: Object>(mut object: K) -> Box<K> {
+/// Copies the object without `managedFields`. The copy also lacks the spare capacity that deserialization leaves in
+/// lists, which is more than half of a Pod.
+fn compact<K: Object>(object: &K) -> Box<K> {
+    let mut object = Box::new(object.clone());
     object.meta_mut().managed_fields = None;
-    Box::new(object)
+    object
 }
 
 /// Kubernetes guarantees numeric resource versions since 1.35, and earlier releases have them too.

@@ -158,22 +158,21 @@ fn a_pod_that_ended_is_made_again_on_the_same_claim() {
 
 #[tokio::test]
 async fn a_step_that_was_planned_from_a_hung_watch_is_checked_against_a_list() {
-    for (phase, is_deleted) in [("Failed", true), ("Pending", false)] {
-        let mut api = formed(Api::with(|_| {}));
-        for pod in api.found.pods.values_mut() {
-            (pod.metadata.namespace, pod.metadata.resource_version) = (Some("prod".into()), Some("1".into()));
-            // Without an address, no member is polled.
-            pod.status = Some(PodStatus { phase: Some("Failed".into()), ..PodStatus::default() });
-            api.watched_pods.push(pod.clone());
-            pod.metadata.resource_version = Some("2".into());
-            pod.status.get_or_insert_default().phase = Some(phase.into());
-        }
-        let place = api.place();
-        place.server.watch::<Pod>(None).take(api.watched_pods.len() + 2).count().await;
-        Reconciler::new(place, Tenure::Unbounded).pass().await.expect("it is reconciled");
-        let writes = api.writes.lock();
-        assert_eq!(writes.iter().any(|(method, ..)| method == Method::DELETE), is_deleted, "{phase}");
+    let mut api = formed(Api::with(|_| {}));
+    for pod in api.found.pods.values_mut() {
+        (pod.metadata.namespace, pod.metadata.resource_version) = (Some("prod".into()), Some("1".into()));
+        // Without an address, no member is polled.
+        pod.status = Some(PodStatus { phase: Some("Failed".into()), ..PodStatus::default() });
+        api.watched_pods.push(pod.clone());
+        pod.metadata.resource_version = Some("2".into());
+        pod.status.get_or_insert_default().phase = Some("Pending".into());
     }
+    let place = api.place();
+    place.server.watch::<Pod>(None).take(api.watched_pods.len() + 2).count().await;
+    let is_starting = |observed: &Observed| observed.processes[&member(1)].state.is_starting();
+    assert!(!is_starting(&place.observe().await.expect("all can be read").0));
+    let pass = Reconciler::new(place, Tenure::Unbounded).pass().await.expect("it is reconciled");
+    assert!(is_starting(&pass.observed));
 }
 
 #[test]

@@ -13,6 +13,9 @@ use serde::de::DeserializeOwned;
 /// connection is dead, the client resumes 5 s later.
 const TIMEOUT_SECONDS: u32 = 60;
 
+/// Limits the memory that the initial list needs. The default is 500.
+const PAGE_SIZE: u32 = 100;
+
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 const MAX_DELAY: Duration = Duration::from_secs(4);
 
@@ -33,7 +36,9 @@ pub(crate) fn watch<K>(
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let config = watcher::Config { label_selector: labels, ..Default::default() }.timeout(TIMEOUT_SECONDS);
+    let config = watcher::Config { label_selector: labels, ..Default::default() }
+        .timeout(TIMEOUT_SECONDS)
+        .page_size(PAGE_SIZE);
     let start = move |delay: Duration| {
         let events =
             watcher(api.clone(), config.clone()).modify(|object| object.meta_mut().managed_fields = None);
