@@ -285,11 +285,9 @@ impl fmt::Display for Reason {
             Self::DiskWithoutMember { member } => write!(f, "{member} was removed from the cluster"),
             Self::LearnerInStep { member } => write!(f, "learner {member} is in sync"),
             Self::LearnerCatchesUp { member } => write!(f, "learner {member} is catching up"),
-            Self::TooFew { have, want } => {
-                write!(f, "the cluster has {have} members, spec.replicas is {want}")
-            }
-            Self::TooMany { have, want } => {
-                write!(f, "the cluster has {have} members, spec.replicas is {want}")
+            Self::TooFew { have, want } | Self::TooMany { have, want } => {
+                let plural = if *have == 1 { "" } else { "s" };
+                write!(f, "the cluster has {have} member{plural}, spec.replicas is {want}")
             }
             Self::SettingsDiffer { member, fields } => {
                 write!(f, "rolling update: {member} has an outdated {}", fields.join(", "))

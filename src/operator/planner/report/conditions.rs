@@ -151,7 +151,14 @@ fn available(observed: &Observed, roster: Option<&Roster<'_>>, outcome: Outcome<
     }
     let running = observed.processes.values().any(|process| process.state == ProcessState::Running);
     let answers = observed.answers.values().any(|answer| !matches!(answer, Answer::Silent { .. }));
-    if running && !answers {
+    // A recovery restarts the survivors, so their silence says nothing about the network.
+    let is_recovering = observed
+        .status
+        .recovery
+        .as_ref()
+        .and_then(|recovery| recovery.plan.as_ref()?.begun.as_ref())
+        .is_some();
+    if running && !answers && !is_recovering {
         let message =
             "members are running, but the operator cannot reach any of them; check the network".to_owned();
         return (ConditionStatus::Unknown, StaleView, message);
@@ -448,7 +455,10 @@ fn ready(
         None if complete => (
             ConditionStatus::True,
             ConditionReason::AsSpecified,
-            format!("all {wanted} members are healthy and up to date"),
+            match wanted {
+                1 => "the member is healthy and up to date".to_owned(),
+                _ => format!("all {wanted} members are healthy and up to date"),
+            },
         ),
         _ => not_ready(progressing),
     }

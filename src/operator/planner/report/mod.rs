@@ -376,6 +376,7 @@ fn event(observed: &Observed, status: &KvorumClusterStatus, outcome: Outcome<'_>
     let warning = held != ConditionStatus::True
         && reason != ConditionReason::AuthPending
         && reason != ConditionReason::Maintaining
+        && reason != ConditionReason::Hibernated
         && !import::is_progress(reason);
     Some(Event { warning, reason: format!("{reason:?}"), note: message })
 }

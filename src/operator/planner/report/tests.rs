@@ -222,6 +222,17 @@ fn without_a_majority_it_is_not_available() {
     assert_eq!(report.status.phase, Some(Phase::Unavailable));
 }
 
+#[test]
+fn silence_during_a_recovery_is_not_blamed_on_the_network() {
+    let mut observed = look(&[0, 1, 2]);
+    let plan = serde_json::json!({
+        "id": "7f3c09", "epoch": "1-7f3c09", "source": "db-0", "verdict": "Lossless", "token": "t",
+        "survivors": [], "begun": observed.now,
+    });
+    observed.status.recovery.get_or_insert_default().plan = Some(serde_json::from_value(plan).unwrap());
+    holds(&told_of(&observed), ConditionType::Available, ConditionStatus::False, ConditionReason::QuorumLost);
+}
+
 /// Members run and none answers: that may be the operator's own network.
 #[test]
 fn what_is_not_known_is_not_said() {

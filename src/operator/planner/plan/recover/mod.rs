@@ -388,8 +388,8 @@ fn all_lost(observed: &Observed, members: &Members<'_>) -> Plan {
     };
     if !observed.is_data_loss_confirmed() {
         let what = format!(
-            "restore a volume, or discard all data and start an empty cluster by annotating the \
-             resource with {CONFIRM_EMPTY}={cluster}"
+            "restore a volume, restore a backup into a new cluster, or discard all data and start an empty \
+             cluster by annotating the resource with {CONFIRM_EMPTY}={cluster}"
         );
         return wait(data_lost(), Some(WaitingOn::Person { what }), Some(OperationKind::Recover), None);
     }

@@ -105,3 +105,16 @@ fn a_failure_during_an_update_is_reported_at_once() {
     world.settle();
     assert_eq!(condition(&world, ConditionType::QuorumLost).0, ConditionStatus::True);
 }
+
+#[test]
+fn hibernating_raises_no_warning() {
+    let mut world = World::settled(3);
+    world.spec.hibernate = true;
+    let mut events = Vec::new();
+    for _ in 0..20 {
+        events.extend(reconcile(&mut world));
+        world.advance_all();
+    }
+    assert_eq!(warnings(events), [""; 0]);
+    assert_eq!(world.status.phase, Some(Phase::Hibernated));
+}
