@@ -103,8 +103,16 @@ fn explain(cluster: &str, plan: &RecoveryPlan, width: usize) -> String {
 
 fn progress(cluster: &KvorumCluster, id: &str) -> Result<Progress> {
     let (name, recovery) = (cluster.name_any(), status_of(cluster).recovery.unwrap_or_default());
-    if let Some(other) = recovery.plan.filter(|plan| plan.id != id) {
-        bail!("the operator replaced plan {id} with {}; run the command again to review it", other.id);
+    if let Some(plan) = recovery.plan {
+        ensure!(
+            plan.id == id,
+            "the operator replaced plan {id} with {}; run the command again to review it",
+            plan.id
+        );
+        if plan.begun.is_none() {
+            // The status still asks for the confirmation.
+            return Ok(Progress::Running(format!("Confirmed; waiting for the operator to start plan {id}")));
+        }
     }
     if !is_true(cluster, ConditionType::Ready) {
         return Ok(Progress::Running(activity(cluster).unwrap_or_default()));
@@ -139,6 +147,8 @@ mod tests {
     #[test]
     fn a_plan_that_did_not_run_is_not_reported_as_a_recovery() {
         assert!(progress(&fixture::without_quorum(), "older").is_err());
+        let waiting = Progress::Running("Confirmed; waiting for the operator to start plan 7f3c09".into());
+        assert_eq!(progress(&fixture::without_quorum(), "7f3c09").unwrap(), waiting);
         let expected = Progress::Done("db regained quorum, so the plan did not run.".into());
         assert_eq!(progress(&fixture::cluster(), "7f3c09").unwrap(), expected);
     }

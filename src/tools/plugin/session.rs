@@ -113,7 +113,7 @@ impl Session {
             match progress(&resource)? {
                 Progress::Done(message) => return self.print(&resource, &output::printable(&message)),
                 Progress::Running(message) if message != shown && !message.is_empty() => {
-                    output::note(&message);
+                    output::note(output::labeled("", &message, output::width()));
                     shown = message;
                 }
                 Progress::Running(_) => {}

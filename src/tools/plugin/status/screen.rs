@@ -53,7 +53,12 @@ pub(super) fn render_within(mut summary: Summary, now: Timestamp, width: usize, 
         text = render(&summary, now, width).replace(NO_ACTION, "")
             + "\nRun without --watch to see all warnings.";
     }
-    text
+    // Scrolling would hide the title.
+    let lines: Vec<_> = text.lines().collect();
+    match lines.len().checked_sub(height.saturating_sub(1).max(1)) {
+        Some(excess @ 1..) => [&lines[..1], &lines[1 + excess..]].concat().join("\n"),
+        _ => text,
+    }
 }
 
 fn title(summary: &Summary) -> String {
@@ -118,6 +123,8 @@ fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now:
     let state = match (status.state, status.health) {
         (MemberState::Stopping, _) => style("stopping").yellow(),
         (MemberState::Stopped, _) => style("stopped").red(),
+        // The status has this state for every silent member whose Pod exists, even if its node is down.
+        (MemberState::Starting, _) if status.unhealthy_since.is_some() => style("not responding").red(),
         (MemberState::Starting, _) => style("starting").yellow(),
         (_, MemberHealth::Unknown) => style("unreachable").red(),
         (_, MemberHealth::Unhealthy) => style("unhealthy").red(),
@@ -155,6 +162,26 @@ mod tests {
             text.lines().count() < 24 && text.ends_with("all warnings.") && !text.contains(NO_ACTION),
             "{text}"
         );
+    }
+
+    #[test]
+    fn a_low_terminal_keeps_the_title_and_the_action() {
+        let text =
+            render_within(Summary::new(&fixture::cluster(), &[]), fixture::NOW.parse().unwrap(), 80, 5);
+        assert!(
+            text.lines().count() == 4 && text.starts_with("prod/db") && text.ends_with(NO_ACTION),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_silent_member_is_not_called_starting() {
+        let mut cluster = fixture::cluster();
+        let member = &mut cluster.status.as_mut().unwrap().members[0];
+        (member.state, member.health) = (MemberState::Starting, MemberHealth::Unknown);
+        member.unhealthy_since = serde_json::from_value("2026-03-01T11:59:26Z".into()).unwrap();
+        let text = render(&Summary::new(&cluster, &[Sample::default()]), fixture::NOW.parse().unwrap(), 80);
+        assert!(text.contains("not responding (34s)"), "{text}");
     }
 
     #[test]

@@ -4,11 +4,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kvorum_api::{
     BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType, KvorumBackup,
-    KvorumBackupSchedule, KvorumCluster, MemberStatus, Phase, RecoverableWindow,
+    KvorumBackupSchedule, KvorumCluster, KvorumClusterStatus, MemberStatus, Phase, RecoverableWindow,
 };
 use serde::Serialize;
 
-use crate::session::{activity, status_of, user_error};
+use crate::session::{activity, condition, status_of, user_error};
 
 #[derive(Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -118,7 +118,7 @@ impl Summary {
                     .map(|operation| operation.reason)
                     .filter(|reason| Some(reason) != action.as_ref())
             } else {
-                activity(cluster)
+                activity(cluster).or_else(|| ca_rotation(cluster))
             },
             action,
             ..Self::default()
@@ -184,6 +184,20 @@ impl Summary {
     }
 }
 
+fn ca_rotation(cluster: &KvorumCluster) -> Option<String> {
+    let tls = condition(cluster, ConditionType::TLSReady)?;
+    (tls.reason == ConditionReason::RotatingCA).then(|| tls.message.clone())
+}
+
+/// Returns the last failure of a restore or migration, if no retry can fix it.
+fn import_error(status: &KvorumClusterStatus) -> Option<String> {
+    use ConditionReason::{SourceCorrupt, SourceDenied, SourceInvalid, SourceNotFound, TargetNotRecoverable};
+    let import = status.restore.as_ref().or(status.migration.as_ref().map(|migration| &migration.import))?;
+    let failure = import.last_failure.as_ref().filter(|_| import.completion_time.is_none())?;
+    let reasons = [SourceCorrupt, SourceDenied, SourceInvalid, SourceNotFound, TargetNotRecoverable];
+    reasons.contains(&failure.reason).then(|| failure.message.clone())
+}
+
 fn is_problem(condition: &Condition) -> bool {
     use ConditionType as Type;
     match condition.kind {
@@ -216,7 +230,12 @@ fn repeats_operation(cluster: &KvorumCluster, condition: &Condition) -> bool {
 fn action(cluster: &KvorumCluster) -> Option<String> {
     let status = status_of(cluster);
     let target = format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
-    if status.recovery.and_then(|recovery| recovery.plan).is_some_and(|plan| plan.begun.is_none()) {
+    if status
+        .recovery
+        .as_ref()
+        .and_then(|recovery| recovery.plan.as_ref())
+        .is_some_and(|plan| plan.begun.is_none())
+    {
         return Some(format!("Review the recovery plan: kubectl kvorum recover {target}"));
     }
     if cluster.spec.paused {
@@ -225,8 +244,8 @@ fn action(cluster: &KvorumCluster) -> Option<String> {
     if status.manual_action.is_some() {
         return status.manual_action;
     }
-    if let Some(message) = user_error(cluster) {
-        return Some(message.to_owned());
+    if let Some(message) = user_error(cluster).map(str::to_owned).or_else(|| import_error(&status)) {
+        return Some(message);
     }
     status
         .migration?
@@ -263,6 +282,24 @@ mod tests {
         let operation =
             json!({ "kind": "Roll", "step": "idle", "reason": "halted", "waitingOn": "manual action: x" });
         assert_eq!(summarize(json!({ "operation": operation })).action, None);
+    }
+
+    #[test]
+    fn a_ca_rotation_is_an_operation() {
+        let rotating = json!({
+            "type": "TLSReady", "status": "True", "reason": "RotatingCA", "message": "rotating CAs",
+            "lastTransitionTime": crate::fixture::NOW,
+        });
+        assert_eq!(summarize(json!({ "conditions": [rotating] })).operation.as_deref(), Some("rotating CAs"));
+    }
+
+    #[test]
+    fn a_restore_needs_action_only_if_a_retry_cannot_help() {
+        for (reason, expected) in [("SourceNotFound", Some("fix it")), ("SourceUnavailable", None)] {
+            let failure = json!({ "reason": reason, "message": "fix it" });
+            let summary = summarize(json!({ "restore": { "phase": "Pending", "lastFailure": failure } }));
+            assert_eq!(summary.action.as_deref(), expected);
+        }
     }
 
     #[test]
