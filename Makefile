@@ -225,7 +225,7 @@ figures: ## benchmark the operator on Kubernetes and update docs/benchmarks.md (
 # Only the programs need the release profile, so the driver shares its build with `make test`.
 fleet: build ## benchmark one operator with up to 1,000 clusters and update docs/benchmarks.md; SIZES="1 100"
 	tests/tools/install.sh fleet
-	KVORUM_FLEET_SIZES="$(or $(SIZES),1 100 1000)" KVORUM_FIGURES=docs/benchmarks.md \
+	KVORUM_FLEET_SIZES="$(or $(SIZES),1 1000)" KVORUM_FIGURES=docs/benchmarks.md \
 	  KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test fleet
 
 tools: ## install the etcd programs that the tests compare Kvorum with

@@ -5,7 +5,7 @@
 //!
 //! | Variable | Meaning |
 //! |---|---|
-//! | `KVORUM_FLEET_SIZES` | Numbers of clusters to measure, such as `1 100 1000` |
+//! | `KVORUM_FLEET_SIZES` | Numbers of clusters to measure, such as `1 1000` |
 //! | `KVORUM_FLEET_KINDS` | `default`, `secure` or both, which is the default |
 //! | `KVORUM_TEST_PROGRAMS` | Directory with other builds of `kvorum` and `kvorum-operator` |
 //! | `KVORUM_FIGURES` | Page whose fleet section is replaced |
@@ -116,7 +116,7 @@ async fn measure_inside(kind: &str, spec: &str) -> Result<()> {
 }
 
 fn sizes() -> Result<Vec<usize>> {
-    let text = std::env::var("KVORUM_FLEET_SIZES").unwrap_or("1 100 1000".into());
+    let text = std::env::var("KVORUM_FLEET_SIZES").unwrap_or("1 1000".into());
     let sizes: Option<Vec<usize>> = text.split_whitespace().map(|size| size.parse().ok()).collect();
     let is_valid = |sizes: &Vec<usize>| {
         !sizes.is_empty()

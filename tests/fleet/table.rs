@@ -40,7 +40,7 @@ type Cell = fn(&Column) -> String;
 
 const ROWS: &[(&str, Cell)] = &[
     ("Steady: memory, MiB", |column| format!("{:.0}", column.steady.memory_mib)),
-    ("Steady: CPU, cores", |column| format!("{:.3}", column.steady.cores)),
+    ("Steady: CPU, cores", |column| format!("{:.4}", column.steady.cores)),
     ("Steady: health checks per second", |column| format!("{:.1}", column.steady.reconciles_per_second)),
     ("Steady: watch requests per minute", |column| column.steady.watches.to_string()),
     ("Steady: other requests, except for the Lease", |column| column.steady.unexpected.len().to_string()),
