@@ -6,8 +6,8 @@
 # tests/fleet/main.rs calls this through tests/tools/isolate.sh. All addresses are then local to a private network
 # namespace, and all processes end with the command. KVORUM_KUBE_DIR is an empty directory for the state.
 source "$(dirname "$0")/../kube/lib.sh"
-source "$here/identities.sh"
-source "$here/control.sh"
+source "$here/../kube/identities.sh"
+source "$here/../kube/control.sh"
 
 [[ $PPID == 1 ]] || fail "run this through tests/tools/isolate.sh, or use make fleet"
 KVORUM_KUBE_SERVER=$1
