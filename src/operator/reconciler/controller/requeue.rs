@@ -17,6 +17,9 @@ const ENDPOINT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Intervals from this length on are health checks, which are spread evenly.
 const SPREAD_FROM: Duration = Duration::from_secs(10);
 
+/// A long queue must not postpone health checks once it has drained.
+const THROTTLE_MAX: Duration = Duration::from_secs(10);
+
 /// The delay after the first failed reconcile. It doubles with each further failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +49,7 @@ fn until_slot(interval: Duration, uid: &str, now: Timestamp) -> Duration {
 
 /// Slows down polling while workers are scarce, so that clusters with a step to perform get them.
 fn throttle(delay: Duration, has_step: bool, queued: Duration) -> Duration {
-    delay.max(MIN_INTERVAL).max(if has_step { Duration::ZERO } else { queued * 2 })
+    delay.max(MIN_INTERVAL).max(if has_step { Duration::ZERO } else { (queued * 2).min(THROTTLE_MAX) })
 }
 
 /// Returns the delay after consecutive failures, scaled by `jitter`.
@@ -67,6 +70,7 @@ mod tests {
         assert_eq!(throttle(millis(500), false, busy), millis(6_000));
         assert_eq!(throttle(Duration::ZERO, true, busy), MIN_INTERVAL);
         assert_eq!(throttle(millis(10_000), false, busy), millis(10_000));
+        assert_eq!(throttle(millis(500), false, millis(150_000)), millis(10_000));
     }
 
     #[test]
