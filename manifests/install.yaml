@@ -8436,7 +8436,7 @@ spec:
             periodSeconds: 5
           resources:
             limits:
-              memory: 256Mi
+              memory: 512Mi
             requests:
               cpu: 20m
               memory: 48Mi

@@ -101,7 +101,7 @@ resources:
     cpu: 20m
     memory: 48Mi
   limits:
-    memory: 256Mi
+    memory: 512Mi
 
 # Both are merged into defaults that meet the restricted Pod Security Standard.
 # null runs the operator as user and group 65532. On OpenShift, set {} to let it assign the IDs.
