@@ -1,6 +1,6 @@
 # Builds the two images with a container engine:
-#   docker build --target kvorum -t kvorum:0.2.0 .
-#   docker build --target kvorum-operator -t kvorum-operator:0.2.0 .
+#   docker build --target kvorum -t kvorum:0.3.0 .
+#   docker build --target kvorum-operator -t kvorum-operator:0.3.0 .
 # `make images` builds the same without one.
 
 FROM rust:1.95-bookworm AS build

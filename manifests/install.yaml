@@ -18,7 +18,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 automountServiceAccountToken: true
 
 ---
@@ -8147,7 +8147,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -8197,7 +8197,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -8219,7 +8219,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -8245,7 +8245,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -8263,7 +8263,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -8283,7 +8283,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -8305,7 +8305,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -8322,7 +8322,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -8343,7 +8343,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
@@ -8364,7 +8364,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   replicas: 1
   selector:
@@ -8378,7 +8378,7 @@ spec:
         app.kubernetes.io/instance: kvorum-operator
         app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
-        app.kubernetes.io/version: 0.2.0
+        app.kubernetes.io/version: 0.3.0
         # The NetworkPolicies of clusters admit this label.
         kvorum.dev/operator: "true"
     spec:
@@ -8393,13 +8393,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: kvorum-operator:0.2.0
+          image: kvorum-operator:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - run
           env:
             - name: KVORUM_SERVER_IMAGE
-              value: kvorum:0.2.0
+              value: kvorum:0.3.0
             - name: KVORUM_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: KVORUM_WATCH_NAMESPACES
@@ -8468,7 +8468,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8494,7 +8494,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -8518,7 +8518,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
@@ -8533,7 +8533,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: kvorum-operator-even-size
   validationActions: [Warn]

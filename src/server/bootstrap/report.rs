@@ -54,6 +54,7 @@ pub(super) fn running(
         feature_level: Some(standing.feature_level),
         compared: standing.compared.clone(),
         standby: standing.standby.clone(),
+        history: None,
         ..MemberState::starting("")
     };
     if standing.is_removed {

@@ -50,6 +50,19 @@ pub struct MemberState {
     /// The restore or migration that fills this cluster, as far as this member has applied the log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbyState>,
+    /// Absent below feature level 2, and until the leader has assigned it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryState>,
+}
+
+/// Distinguishes a cluster from one that was recreated with the same cluster ID. Recovery keeps it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct HistoryState {
+    /// Random, in 16 hexadecimal digits.
+    pub id: String,
+    /// The revision at which the ID was assigned. It is above 1 after an upgrade or an offline restore.
+    pub since_revision: i64,
 }
 
 /// The progress of a restore or migration. It stays after promotion.

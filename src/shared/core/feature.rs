@@ -16,7 +16,8 @@ use crate::types::Release;
 pub struct FeatureLevel(pub u32);
 
 /// The first release that supports each level, indexed by level.
-const FIRST_RELEASES: [Release; 2] = [Release { major: 0, minor: 1 }, Release { major: 0, minor: 2 }];
+const FIRST_RELEASES: [Release; 3] =
+    [Release { major: 0, minor: 1 }, Release { major: 0, minor: 2 }, Release { major: 0, minor: 3 }];
 
 impl FeatureLevel {
     /// The level of Kvorum 0.1, which does not report one.

@@ -167,7 +167,7 @@ impl BackupPlan {
         self.fail(if retries { BackupPhase::Pending } else { BackupPhase::Failed }, &cause, now);
     }
 
-    fn succeed(&mut self, SaveResult { backup, pruned, prune_error }: SaveResult, now: Timestamp) {
+    fn succeed(&mut self, SaveResult { backup, pruned, prune_error, .. }: SaveResult, now: Timestamp) {
         let message = format!("Stored and verified backup {} at revision {}", backup.name, backup.revision);
         self.report(BackupPhase::Succeeded, &Cause::new("Verified", message), now);
         let status = &mut self.status;

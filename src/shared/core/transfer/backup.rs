@@ -26,6 +26,50 @@ pub struct BackupInfo {
     pub snapshot_bytes: u64,
     /// The checksum at the end of the etcd snapshot, in hexadecimal.
     pub sha256: String,
+    /// The ID of the history that the backup belongs to. Empty in manifests of Kvorum 0.2.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub history: String,
+    /// Why the data may be wrong. A suspect backup is restored only by name, and retention does not count it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspect: Option<String>,
+}
+
+/// The newest point of one history in a store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct HistorySummary {
+    /// 16 hexadecimal digits.
+    pub id: String,
+    pub revision: i64,
+    pub time: Timestamp,
+    /// The uncompressed size of its newest backup.
+    pub snapshot_bytes: u64,
+}
+
+/// The histories in a store that the cluster does not continue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct UnrelatedHistories {
+    /// Newest first, and at most [`Self::LISTED_MAX`].
+    pub listed: Vec<HistorySummary>,
+    pub count: usize,
+}
+
+impl UnrelatedHistories {
+    /// Keeps a result within the 4 kB of a termination message.
+    pub const LISTED_MAX: usize = 5;
+}
+
+/// A period whose times cannot be mapped to revisions. Both ends are exclusive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Gap {
+    pub start_time: Timestamp,
+    pub end_time: Timestamp,
+    /// The cluster's revision at the start.
+    pub start_revision: i64,
+    /// The last revision that may have been written in the period.
+    pub end_revision: i64,
 }
 
 /// The result of `backup save`. Failed retention does not fail the backup.
@@ -37,6 +81,12 @@ pub struct SaveResult {
     pub pruned: Option<PruneResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prune_error: Option<TransferError>,
+    /// Absent if the store could not be listed, and in results of Kvorum 0.2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unrelated: Option<UnrelatedHistories>,
+    /// The backup existed before this run, which only verified it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopted: bool,
 }
 
 /// The result of `backup prune`.
@@ -46,12 +96,12 @@ pub struct PruneResult {
     pub kept_backups: u64,
     pub deleted_backups: u64,
     pub deleted_segments: u64,
-    /// The schedule's backups before this time are deleted, and all others are kept.
+    /// The time of the oldest backup that the schedule keeps of its current history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_kept: Option<Timestamp>,
 }
 
-/// A range in which every revision and time can be restored. Both ends are inclusive.
+/// A range in which every revision can be restored, and every time outside a [`Gap`]. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Window {
@@ -73,6 +123,19 @@ pub struct ArchiveStatus {
     /// Why archiving is failing. The archiver keeps retrying.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<TransferError>,
+    /// The newest gaps in `window`, oldest first. At most [`Self::GAPS_MAX`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
+    /// The ID of the history that is being archived. Empty until the chain has a base backup.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub history: String,
+    /// Absent until the history is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unrelated: Option<UnrelatedHistories>,
+}
+
+impl ArchiveStatus {
+    pub const GAPS_MAX: usize = 10;
 }
 
 /// The result of `backup restore`.
@@ -90,4 +153,7 @@ pub struct RestoreResult {
     pub time: Option<Timestamp>,
     /// An earlier run completed the restore, so this one changed nothing.
     pub already_restored: bool,
+    /// The ID of the history that was restored. Empty for a plain snapshot.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub history: String,
 }

@@ -10,7 +10,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use backup::{ArchiveStatus, BackupInfo, PruneResult, RestoreResult, SaveResult, Window};
+pub use backup::{
+    ArchiveStatus, BackupInfo, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult,
+    UnrelatedHistories, Window,
+};
 pub use store::{Provider, StoreUrl, check_endpoint, check_name, check_object_path};
 
 /// The route that `--status-listen` serves.
@@ -54,12 +57,22 @@ pub enum FailureReason {
     StoreAccessDenied,
     /// The bucket, container or directory does not exist.
     StoreNotFound,
+    /// The volume or the bucket's quota is full.
+    StoreFull,
+    /// The store rejected a request as invalid, so repeating it cannot help.
+    StoreRejected,
     BackupNotFound,
     BackupExists,
     BackupCorrupt,
     /// A newer release wrote the data.
     UnsupportedVersion,
     TargetOutsideWindow,
+    /// The archive cannot map the target time to a revision.
+    TargetInGap,
+    /// Several unrelated histories qualify, and none was selected.
+    AmbiguousHistory,
+    /// The data was read under the CORRUPT alarm.
+    BackupSuspect,
     ClusterUnavailable,
     ClusterAccessDenied,
     /// The cluster holds other data or has no space, or another import took over.
@@ -105,9 +118,16 @@ mod tests {
         for text in ["\"", "\u{1}", "€"] {
             let name = "n".repeat(253);
             let backup = BackupInfo { name: name.clone(), schedule: Some(name), ..Default::default() };
+            let time = jiff::Timestamp::MAX;
+            let history =
+                HistorySummary { id: "f".repeat(16), revision: i64::MAX, time, snapshot_bytes: u64::MAX };
+            let listed = vec![history; UnrelatedHistories::LISTED_MAX];
+            let unrelated = Some(UnrelatedHistories { listed, count: 1000 });
             let prune_error = Some(FailureReason::StoreUnavailable.error(text.repeat(5000)));
-            let outcome = Outcome::Succeeded(SaveResult { backup, pruned: None, prune_error });
-            assert!(serde_json::to_vec(&outcome).unwrap().len() < 4096);
+            let outcome =
+                Outcome::Succeeded(SaveResult { backup, prune_error, unrelated, ..Default::default() });
+            // The rest is for the backup's checksum, IDs and numbers.
+            assert!(serde_json::to_vec(&outcome).unwrap().len() < 4096 - 400);
         }
     }
 

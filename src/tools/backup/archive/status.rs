@@ -63,6 +63,7 @@ impl Monitor {
             window: state.window(),
             chain: state.chain.clone(),
             error: state.errors.values().next().cloned(),
+            ..ArchiveStatus::default()
         }
     }
 

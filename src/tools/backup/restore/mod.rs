@@ -110,6 +110,7 @@ impl Restore<'_> {
             revision: status.header.unwrap_or_default().revision,
             time: None,
             already_restored: true,
+            history: String::new(),
         })
     }
 
@@ -178,6 +179,7 @@ impl Restore<'_> {
             revision: import.promote(promotion).await?,
             time: replay.time,
             already_restored: false,
+            history: String::new(),
         })
     }
 }

@@ -36,7 +36,7 @@ pub(super) fn progress() -> Progress {
     })
 }
 
-pub(super) fn saved(SaveResult { backup, pruned, prune_error }: &SaveResult) -> String {
+pub(super) fn saved(SaveResult { backup, pruned, prune_error, .. }: &SaveResult) -> String {
     let size = DecimalBytes(backup.size_bytes);
     let mut text =
         format!("Saved and verified backup {} (revision {}, {size})\n", backup.name, backup.revision);
