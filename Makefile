@@ -34,6 +34,8 @@ LONG_PARTS    := upgrade differential conformance examples availability faults m
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
+# The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
+FROM  ?= 0.1 0.2
 
 .PHONY: help build demo test test-long test-differential explore mutants verify fix generate images bench figures \
         dist push fleet test-kube-external \
@@ -60,8 +62,8 @@ test-long: ## run the long tests, or one part with PART=name (kube-* parts need 
 	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(or $(PART),$(LONG_PARTS)))
 
 long-upgrade: tools
-	tests/tools/install.sh kvorum-0.1
-	cargo test $(BUILD) --test upgrade
+	for release in $(FROM); do tests/tools/install.sh kvorum-$$release || exit; done
+	cargo test $(BUILD) --test upgrade -- $(addprefix from_,$(subst .,_,$(FROM)))
 
 long-differential: test-differential
 
@@ -106,7 +108,10 @@ long-memory: build
 	tests/tools/install.sh faults
 	KVORUM_TEST_PROGRAMS=$(dir $(BIN))release cargo test $(BUILD) --test faults -- memory:: disk_full::
 
-$(addprefix long-,$(KUBE_PARTS)): long-kube-%:
+long-kube-upgrade:
+	@for release in $(FROM); do $(MAKE) test-kube SCENARIOS=upgrade FROM=$$release || exit; done
+
+$(addprefix long-,$(filter-out kube-upgrade,$(KUBE_PARTS))): long-kube-%:
 	@$(MAKE) test-kube SCENARIOS=$*
 
 $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
@@ -205,8 +210,8 @@ kube-programs:
 
 test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)
 	$(prepare-kube)
-	$(if $(filter upgrade,$(SCENARIOS)),tests/tools/install.sh kvorum-0.1)
-	KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
+	$(if $(filter upgrade,$(SCENARIOS)),tests/tools/install.sh kvorum-$(lastword $(FROM)))
+	KVORUM_UPGRADE_FROM=$(lastword $(FROM)) KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- $(SCENARIOS)
 
 # Only test-kube-external may select another cluster, whatever the environment says.
 unexport KVORUM_KUBE_EXTERNAL

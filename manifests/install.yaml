@@ -3136,9 +3136,9 @@ spec:
                 description: Makes the API server reject deletion of this cluster. Requires the admission policy from the operator chart. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               featureLevel:
-                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, and 1 is Kvorum 0.2. If unset, the level rises as soon as all members support it. Set it to 0 before an upgrade to keep rollback to 0.1 possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
+                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is Kvorum 0.2, and 2 is Kvorum 0.3. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
                 format: int32
-                maximum: 1.0
+                maximum: 2.0
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -7203,7 +7203,7 @@ spec:
                 nullable: true
                 type: string
               featureLevel:
-                description: Feature level of the cluster. At 0, members can roll back to Kvorum 0.1. Level 1 needs 0.2 or later.
+                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, and level 2 needs 0.3 or later.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0

@@ -26,7 +26,7 @@ headlessService: null
 image: ""
 
 # Highest feature level to enable. null raises it automatically once all members support it.
-# Set 0 before an upgrade to keep rollback to Kvorum 0.1 possible.
+# Set the current level before an upgrade to keep rollback possible.
 featureLevel: null
 
 timing:

@@ -1,6 +1,7 @@
 //! Changes what a member's disk holds: so that a checksum tells, as failing disks do, or so that none does, as a bug
 //! or memory that flips bits.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -124,4 +125,18 @@ pub(crate) fn change(checkpoint: &Path, from: &str, to: &str) {
     let crc = crc32c::crc32c(&bytes[..end]);
     bytes[end..].copy_from_slice(&crc.to_le_bytes());
     fs::write(checkpoint, bytes).expect("it can be written");
+}
+
+/// Returns the checksum of every file below `directory`, by relative path.
+pub(crate) fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
+        let (path, name) = (entry.path(), PathBuf::from(entry.file_name()));
+        if path.is_dir() {
+            files.extend(checksums(&path).into_iter().map(|(inner, sum)| (name.join(inner), sum)));
+        } else {
+            files.insert(name, crc32c::crc32c(&fs::read(path).unwrap()));
+        }
+    }
+    files
 }

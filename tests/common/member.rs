@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use kvorum::client::{Client, Error, MemberState, Timeouts};
+use kvorum::client::{Client, Error, HistoryState, MemberState, Timeouts};
 use kvorum::feature::FeatureLevel;
 use kvorum::proto::etcdserverpb as pb;
 use kvorum::types::MemberId;
@@ -179,6 +179,15 @@ impl Member {
             holds(state.feature_level == Some(level), state)
         })
         .await;
+    }
+
+    /// Waits until the member knows the cluster's history ID.
+    pub(crate) async fn history(&self) -> HistoryState {
+        until(&format!("{} to have a history ID", self.name), PATIENCE, async || {
+            let state = self.state().await?;
+            state.history.ok_or(state.reason)
+        })
+        .await
     }
 
     /// All that it wrote.

@@ -188,7 +188,7 @@ fn a_migration_without_space_raises_the_alarm_and_completes_later() {
         volume.fill(9 << 20);
         member.flags.retain(|flag| !flag.contains("feature-level"));
         member.start();
-        member.wait_for_level(FeatureLevel(1)).await;
+        member.wait_for_level(FeatureLevel::LATEST).await;
         expect_alarm(member).await;
         assert_eq!(volume.segment_bytes(), 0);
         recover(member).await;

@@ -66,7 +66,7 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let (mut member, golden) = golden_member(bench, "0.1");
         // The last round shows that the flag does not lower the level.
-        for (allowed, level, readable_since) in [(0, 0, "0.1"), (1, 1, "0.2"), (0, 1, "0.2")] {
+        for (allowed, level, readable_since) in [(0, 0, "0.1"), (1, 1, "0.2"), (2, 2, "0.3"), (0, 2, "0.3")] {
             member.environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), allowed.to_string())];
             member.start();
             member.ready().await;
@@ -75,7 +75,7 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
             until("the values to be where the level keeps them", PATIENCE, async || {
                 let is_migrated = edit::checkpoint_with(&member.data_dir, "checkpoint/text").is_none();
                 let count = edit::snap_files(&member.data_dir, "checkpoint").len();
-                holds(is_migrated == (level == 1) && count == 1, (is_migrated, count))
+                holds(is_migrated == (level > 0) && count == 1, (is_migrated, count))
             })
             .await;
             member.stop().await;
@@ -135,7 +135,9 @@ fn etcd_exits_on_our_data_directory_and_destroys_nothing() {
 fn a_new_cluster_has_the_latest_level_when_it_is_ready() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         for member in Cluster::form(bench, Plan::steady()).await.members {
-            assert_eq!(member.state().await.unwrap().feature_level, Some(FeatureLevel::LATEST));
+            let state = member.state().await.unwrap();
+            assert_eq!(state.feature_level, Some(FeatureLevel::LATEST));
+            assert_eq!(state.history.unwrap().since_revision, 1);
         }
     });
 }

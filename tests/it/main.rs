@@ -27,6 +27,7 @@ mod engine;
 mod failures;
 mod gateway;
 mod golden;
+mod history_id;
 mod http;
 mod leadership;
 mod leases;

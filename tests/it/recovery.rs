@@ -219,6 +219,7 @@ fn the_survivor_with_the_greatest_log_begins_anew_and_nothing_acknowledged_is_lo
         let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::default() }).await;
         let load = Load::start(&cluster, 4);
         load.progress(500, PATIENCE).await;
+        let history = cluster.members[0].history().await;
         cluster.members.iter_mut().for_each(Member::kill);
         let (survivor, position) = greatest(&mut cluster.members).await;
         let mut old = leave_one_behind(&mut cluster, survivor);
@@ -254,6 +255,7 @@ fn the_survivor_with_the_greatest_log_begins_anew_and_nothing_acknowledged_is_lo
         load.progress(5, PATIENCE).await;
         for member in &cluster.members {
             assert_eq!(epoch(member).await, token.epoch, "{}", member.name);
+            assert_eq!(member.history().await, history);
         }
         let request = crate::range_request("load/0");
         let read = tokio::time::timeout(Duration::from_secs(1), old.client().range(&request)).await;

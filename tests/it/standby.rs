@@ -163,6 +163,7 @@ fn an_import_survives_failures_in_every_phase_and_matches_etcd() {
         let client = cluster.members[0].client().clone();
         assert_eq!(call(&client, pb::StatusRequest {}).await.phase(), pb::Phase::Waiting);
         assert_refused(client.put(&put_request("k", "")).await, Code::Unavailable, ReasonCode::Standby);
+        let history = cluster.members[0].history().await;
         let session = restart_import(&client).await;
 
         let loads = populate(source, session).await;
@@ -208,6 +209,7 @@ fn an_import_survives_failures_in_every_phase_and_matches_etcd() {
                 (standby.phase, standby.revision, &*standby.source),
                 (StandbyPhase::Promoted, revision, "etcd")
             );
+            assert_eq!(member.history().await, history);
             assert!(!member.log_text().contains("hash mismatch"));
         }
     });

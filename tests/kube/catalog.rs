@@ -58,7 +58,7 @@ const SCENARIOS: &[(&str, &str, Scene)] = &[
     ("ci", "delete-and-return", scenes::delete_and_return),
     ("ci", "volumes-grow", scenes::volumes_grow),
     ("ci", "delete-for-good", scenes::delete_for_good),
-    ("upgrade", UPGRADE, upgrade::from_0_1),
+    ("upgrade", UPGRADE, upgrade::from_old_release),
 ];
 
 /// A scenario that creates its own clusters.
@@ -95,7 +95,7 @@ pub(crate) struct Selection {
     pub(crate) shared: Vec<(&'static str, Scene)>,
 }
 
-/// This scenario runs alone, because its cluster is created by the 0.1 operator.
+/// This scenario runs alone, because its cluster is created by an earlier operator.
 pub(crate) const UPGRADE: &str = "upgrade";
 
 /// `make figures` selects these by name.

@@ -1,4 +1,4 @@
-//! Installs the operator with its Helm chart: this checkout's, or release 0.1 from the Git history.
+//! Installs the operator with its Helm chart: this checkout's, or an earlier release from the Git history.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -8,9 +8,7 @@ use anyhow::{Result, ensure};
 use serde_yaml::Value;
 
 use crate::bench::{Bench, NAMESPACE, SYSTEM};
-
-/// The commit that `tests/tools/kvorum-0.1` builds.
-const RELEASE_0_1: &str = "6b891b0";
+use crate::upgrade::Old;
 
 /// Creates the namespace of the test clusters. It admits only restricted Pods.
 pub(crate) fn create_namespace(bench: &Bench) -> Result<()> {
@@ -65,16 +63,16 @@ fn check_unusual_values(bench: &Bench, chart: &str, labels: &str) -> Result<()> 
     Ok(())
 }
 
-/// Installs the 0.1 operator with the chart, the CRD and the image script of that release.
-pub(crate) fn install_0_1(bench: &Bench) -> Result<()> {
+/// Installs an earlier operator with the chart, the CRD and the image script of that release.
+pub(crate) fn install_old(bench: &Bench, old: Old) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let source = directory.path();
     let archive = source.join("source.tar");
-    let export = ["archive", RELEASE_0_1, "--output"];
+    let export = ["archive", old.commit, "--output"];
     bench.run(Command::new("git").current_dir(bench.path(".")).args(export).arg(&archive))?;
     bench.run(Command::new("tar").current_dir(source).arg("-xf").arg(&archive))?;
     for program in ["kvorum", "kvorumctl", "kvorum-operator"] {
-        symlink(bench.tool(&format!("{program}-0.1")).get_program(), source.join(program))?;
+        symlink(bench.tool(&format!("{program}-{}", old.name)).get_program(), source.join(program))?;
     }
     let images = source.join("images");
     bench.run(

@@ -94,7 +94,7 @@ async fn run(bench: &'static Bench, scenarios: Selection) -> Result<()> {
         let images = std::env::var("KVORUM_IMAGES").unwrap_or("target/images".into());
         install::load_images(bench, &bench.path(&images))?;
         match scenarios.shared[..] {
-            [(catalog::UPGRADE, _)] => install::install_0_1(bench)?,
+            [(catalog::UPGRADE, _)] => install::install_old(bench, upgrade::Old::from_environment()?)?,
             _ => install::install_current(bench)?,
         }
     }

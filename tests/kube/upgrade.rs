@@ -1,9 +1,10 @@
-//! Upgrades a cluster that the 0.1 operator created, while clients write to it.
+//! Upgrades a cluster that an earlier operator created, while clients write to it.
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use kvorum::client::{Client, Timeouts};
+use kvorum::feature::FeatureLevel;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
@@ -11,33 +12,53 @@ use crate::install::install_chart;
 use crate::operators;
 use crate::scenes::{STEP, Stage, condition, delete_pod};
 
-const OLD: &str = "0.1.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
 
 /// How long to wait for a restart or a level change that must not happen.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-pub(crate) fn from_0_1(stage: &Stage) -> Result<()> {
-    check_members(stage, OLD, None)?;
+/// The release that the scenario starts from.
+#[derive(Clone, Copy)]
+pub(crate) struct Old {
+    pub(crate) name: &'static str,
+    /// The commit that `tests/tools/kvorum-NAME` builds.
+    pub(crate) commit: &'static str,
+    version: &'static str,
+    level: i64,
+}
+
+impl Old {
+    pub(crate) fn from_environment() -> Result<Self> {
+        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.2") {
+            "0.1" => Ok(Self { name: "0.1", commit: "6b891b0", version: "0.1.0", level: 0 }),
+            "0.2" => Ok(Self { name: "0.2", commit: "337d04c", version: "0.2.0", level: 1 }),
+            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1 or 0.2"),
+        }
+    }
+}
+
+pub(crate) fn from_old_release(stage: &Stage) -> Result<()> {
+    let old = Old::from_environment()?;
+    check_members(stage, old.version, old.level)?;
     stage.check_progress()?;
     let before = identities(stage)?;
     // The 0.1 operator records labels among the rolling settings.
     stage.patch(r#"{"spec": {"pod": {"labels": {"team": "a"}}}}"#)?;
     stage.wait_ready(3)?;
-    upgrade_operator(stage)?;
+    upgrade_operator(stage, old)?;
 
     stage.bench.say("upgrading the members with the feature level deferred");
-    roll_out(stage, NEW)?;
+    roll_out(stage, NEW, old.level)?;
     std::thread::sleep(SETTLE_TIME);
-    wait_for_level(stage, 0, "FeatureLevelDeferred")?;
+    wait_for_level(stage, old.level, "FeatureLevelDeferred")?;
 
-    stage.bench.say("rolling back to 0.1");
-    roll_out(stage, OLD)?;
+    stage.bench.say(format!("rolling back to {}", old.name));
+    roll_out(stage, old.version, old.level)?;
 
     stage.bench.say("upgrading again and raising the feature level");
-    roll_out(stage, NEW)?;
-    stage.patch(r#"{"spec": {"featureLevel": 1}}"#)?;
-    wait_for_level(stage, 1, "FeatureLevelCurrent")?;
+    roll_out(stage, NEW, old.level)?;
+    stage.patch(&json!({"spec": {"featureLevel": FeatureLevel::LATEST}}).to_string())?;
+    wait_for_level(stage, FeatureLevel::LATEST.0.into(), "FeatureLevelCurrent")?;
     stage.wait_ready(3)?;
 
     // Replacing a member would hide that a release could not read the other's data.
@@ -46,8 +67,8 @@ pub(crate) fn from_0_1(stage: &Stage) -> Result<()> {
     stage.check_progress()
 }
 
-/// `status.image` pins the members to 0.1, so the new operator must not restart them.
-fn upgrade_operator(stage: &Stage) -> Result<()> {
+/// `status.image` pins the members to the old release, so the new operator must not restart them.
+fn upgrade_operator(stage: &Stage, old: Old) -> Result<()> {
     let (bench, before) = (stage.bench, stage.lives()?);
     let old_holder = operators::holder(bench)?;
     stage.unnoticed(|| {
@@ -63,17 +84,20 @@ fn upgrade_operator(stage: &Stage) -> Result<()> {
     bench.wait("the label is removed", STEP, || Ok(bench.api.list("pods", "team")?.is_empty()))?;
     let after = stage.lives()?;
     ensure!(after == before, "the operator upgrade restarted members: {before:?} became {after:?}");
-    // A 0.1 member would not start if the new operator passed it a new flag.
+    // An old member would not start if the new operator passed it a new flag.
     delete_pod(stage)?;
-    bench.wait("all members still run 0.1", STEP, || check_members(stage, OLD, None).map(|()| true))?;
+    bench.wait("all members still run the old release", STEP, || {
+        check_members(stage, old.version, old.level).map(|()| true)
+    })?;
     stage.check_progress()
 }
 
-/// Runs a rolling update to `version` at feature level 0.
-fn roll_out(stage: &Stage, version: &str) -> Result<()> {
-    stage.patch(&json!({"spec": {"image": format!("kvorum:{version}"), "featureLevel": 0}}).to_string())?;
+/// Runs a rolling update to `version` that holds the feature level at `level`.
+fn roll_out(stage: &Stage, version: &str, level: i64) -> Result<()> {
+    stage
+        .patch(&json!({"spec": {"image": format!("kvorum:{version}"), "featureLevel": level}}).to_string())?;
     stage.wait_ready(3)?;
-    check_members(stage, version, (version == NEW).then_some(0))?;
+    check_members(stage, version, level)?;
     stage.check_progress()
 }
 
@@ -82,12 +106,12 @@ fn wait_for_level(stage: &Stage, level: i64, reason: &str) -> Result<()> {
         let cluster = stage.cluster()?;
         let (actual, ready) = (&cluster["status"]["featureLevel"], condition(&cluster, "FeatureLevelReady"));
         ensure!(*actual == level && ready["reason"] == reason, "status.featureLevel is {actual}: {ready}");
-        check_members(stage, NEW, Some(level)).map(|()| true)
+        check_members(stage, NEW, level).map(|()| true)
     })
 }
 
 /// Asks each member directly for its version and feature level. A 0.1 member reports no level.
-fn check_members(stage: &Stage, version: &str, level: Option<i64>) -> Result<()> {
+fn check_members(stage: &Stage, version: &str, level: i64) -> Result<()> {
     let pods = stage.objects("pods")?;
     ensure!(pods.len() == 3, "expected three Pods, found {:?}", pods.keys());
     for member in pods.keys() {
@@ -95,8 +119,8 @@ fn check_members(stage: &Stage, version: &str, level: Option<i64>) -> Result<()>
         let response = Handle::current().block_on(client.http_get("/kvorum/state"))?;
         let state: Value = serde_json::from_str(&response.text())?;
         ensure!(
-            state["version"] == version && state["featureLevel"].as_i64() == level,
-            "expected {member} to run {version} at feature level {level:?}: {state}"
+            state["version"] == version && state["featureLevel"].as_i64().unwrap_or(0) == level,
+            "expected {member} to run {version} at feature level {level}: {state}"
         );
     }
     Ok(())

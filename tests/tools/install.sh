@@ -19,7 +19,7 @@
 #   install.sh benchmark    etcd's benchmark tool
 #   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh go           Go, if this machine's is missing or too old
-#   install.sh kvorum-0.1   the programs of Kvorum 0.1, for the upgrade tests
+#   install.sh kvorum-0.2   the programs of Kvorum 0.2, for the upgrade tests; likewise kvorum-0.1
 #
 # The last line of output is the directory that holds the programs. Each directory
 # beside this script is one part, built by its build.sh. A part is rebuilt only
@@ -34,7 +34,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples) ;;
-    benchmark | cert-manager | prometheus | go | kvorum-0.1) ;;
+    benchmark | cert-manager | prometheus | go | kvorum-0.1 | kvorum-0.2) ;;
     kube-clients | fleet | push | dist) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -64,7 +64,7 @@ main() {
       install_parts python java
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint | mutants | benchmark | cert-manager | prometheus | kvorum-0.1) install_parts "$wanted" ;;
+    lint | mutants | benchmark | cert-manager | prometheus | kvorum-0.1 | kvorum-0.2) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }

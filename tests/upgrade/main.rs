@@ -1,4 +1,4 @@
-//! Upgrades from the real Kvorum 0.1 programs, and rollbacks to them: `make test-long PART=upgrade`.
+//! Upgrades from the real Kvorum 0.1 and 0.2 programs, and rollbacks to them: `make test-long PART=upgrade`.
 
 #[path = "../common/mod.rs"]
 #[expect(dead_code, reason = "shared with the other test binaries")]
@@ -9,3 +9,47 @@ mod local;
 
 mod operator;
 mod server;
+
+use std::path::PathBuf;
+
+use kvorum::feature::FeatureLevel;
+
+/// An earlier release, which `tests/tools/install.sh kvorum-NAME` builds.
+#[derive(Clone, Copy)]
+struct Old {
+    name: &'static str,
+    /// The highest level that it supports.
+    level: FeatureLevel,
+}
+
+impl Old {
+    fn program(self, program: &str) -> PathBuf {
+        common::tools::tool(&format!("{program}-{}", self.name))
+    }
+}
+
+/// Defines a module with every test for one release.
+macro_rules! release {
+    ($module:ident, $name:literal, $level:literal) => {
+        release!($module, super::Old { name: $name, level: super::FeatureLevel($level) }, [
+            server::a_rolling_update_loses_no_write_and_ends_rollback,
+            server::a_partial_update_can_be_rolled_back,
+            server::a_complete_update_with_a_deferred_level_can_be_rolled_back,
+            server::snapshots_are_installed_in_both_directions,
+            server::an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded,
+            server::old_and_new_members_bootstrap_a_cluster_together,
+            operator::the_new_operator_takes_over_upgrades_and_rolls_back
+        ]);
+    };
+    ($module:ident, $old:expr, [$($file:ident::$test:ident),*]) => {
+        mod $module {
+            $(#[test]
+            fn $test() {
+                super::$file::$test($old);
+            })*
+        }
+    };
+}
+
+release!(from_0_1, "0.1", 0);
+release!(from_0_2, "0.2", 1);

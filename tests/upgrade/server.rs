@@ -1,23 +1,27 @@
-//! Clusters of 0.1 and current members.
+//! Clusters of old and current members.
 
 use std::time::Duration;
 
 use kvorum::client::{Role, ServerState};
 use kvorum::feature::FeatureLevel;
+use kvorum::types::Release;
 
+use crate::Old;
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::call::{add_member, promote_member};
 use crate::common::cluster::{Cluster, Plan};
-use crate::common::edit::snap_files;
+use crate::common::edit::{checksums, snap_files};
 use crate::common::load::Load;
 use crate::common::member::{Member, PATIENCE};
-use crate::common::tools::{Server, server, tool};
+use crate::common::tools::{Server, server};
 use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
-fn old() -> Server {
-    Server { path: tool("kvorum-0.1"), is_ours: true }
+impl Old {
+    fn server(self) -> Server {
+        Server { path: self.program("kvorum"), is_ours: true }
+    }
 }
 
 /// A cluster that writes checkpoints often and keeps little of its log.
@@ -47,67 +51,75 @@ async fn update(cluster: &mut Cluster, load: &Load, members: &[usize], server: S
     }
 }
 
-#[test]
-fn a_rolling_update_loses_no_write_and_ends_rollback() {
+pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, old()).await;
+        let mut cluster = cluster_of(bench, old.server()).await;
         let load = Load::start(&cluster, 4);
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
         for member in &cluster.members {
             member.wait_for_level(FeatureLevel::LATEST).await;
             until("the migration", PATIENCE, async || holds(has_segments(member), &member.name)).await;
         }
+        let history = cluster.members[0].history().await;
+        assert!(history.since_revision > 1, "{history:?}");
         cluster.members.iter_mut().for_each(Member::kill);
         cluster.start().await;
 
         let member = &mut cluster.members[0];
         member.stop().await;
-        member.program = old().path;
+        let before = checksums(&member.data_dir.join("member"));
+        member.program = old.server().path;
         member.start();
-        until("0.1 to refuse the data", PATIENCE, async || {
+        until("the old release to refuse the data", PATIENCE, async || {
             let state = member.state().await?;
-            holds(state.state == ServerState::Refused && state.needs_release == "0.2", state)
+            holds(
+                state.state == ServerState::Refused && state.needs_release == Release::own().to_string(),
+                state,
+            )
         })
         .await;
+        assert_eq!(checksums(&member.data_dir.join("member")), before);
         restart_with(member, server()).await;
+        assert_eq!(member.history().await, history);
         bench.note(&format!("{:?}", load.judge(&mut cluster).await));
     });
 }
 
-#[test]
-fn a_partial_update_can_be_rolled_back() {
+pub(crate) fn a_partial_update_can_be_rolled_back(old: Old) {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, old()).await;
+        let mut cluster = cluster_of(bench, old.server()).await;
         let load = Load::start(&cluster, 4);
         update(&mut cluster, &load, &[0, 1], server()).await;
         // A member that is down holds the level back too.
         cluster.members[2].kill();
         load.progress(300, PATIENCE).await;
         cluster.start().await;
-        update(&mut cluster, &load, &[1, 0], old()).await;
-        assert!(cluster.members[0].data_dir.join("proxy").exists(), "0.1 runs beside the guard against etcd");
+        update(&mut cluster, &load, &[1, 0], old.server()).await;
+        assert!(cluster.members[0].data_dir.join("proxy").exists(), "the guard against etcd stays");
         load.judge(&mut cluster).await;
     });
 }
 
-#[test]
-fn a_complete_update_with_a_deferred_level_can_be_rolled_back() {
+pub(crate) fn a_complete_update_with_a_deferred_level_can_be_rolled_back(old: Old) {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = cluster_of(bench, old()).await;
+        let mut cluster = cluster_of(bench, old.server()).await;
         let load = Load::start(&cluster, 4);
-        cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), "0".into())];
+        cluster.members[0].environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), old.level.to_string())];
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
-        assert!(!cluster.members.iter().any(has_segments));
-        update(&mut cluster, &load, &[0, 1, 2], old()).await;
+        for member in &cluster.members {
+            let state = member.state().await.unwrap();
+            assert_eq!((state.feature_level, state.history), (Some(old.level), None));
+            assert_eq!(has_segments(member), !old.level.is_base());
+        }
+        update(&mut cluster, &load, &[0, 1, 2], old.server()).await;
         load.judge(&mut cluster).await;
     });
 }
 
-#[test]
-fn snapshots_are_installed_in_both_directions() {
+pub(crate) fn snapshots_are_installed_in_both_directions(old: Old) {
     our_story(Turn::Shared, LIMIT, async |bench| {
         for upgraded in [&[0][..], &[1, 2]] {
-            let mut cluster = cluster_of(bench, old()).await;
+            let mut cluster = cluster_of(bench, old.server()).await;
             let load = Load::start(&cluster, 4);
             update(&mut cluster, &load, upgraded, server()).await;
             // Member 0 runs one release, and both members that can send it a snapshot run the other.
@@ -125,19 +137,20 @@ fn snapshots_are_installed_in_both_directions() {
     });
 }
 
-#[test]
-fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded() {
+pub(crate) fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded(old: Old) {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let mut cluster = cluster_of(bench, server()).await;
         cluster.put("key", "value").await;
         let client = cluster.client();
         let joiner = cluster.place_joining();
-        joiner.program = old().path;
+        joiner.program = old.server().path;
         let id = add_member(&client, &joiner.peer_url, Role::Learner).await;
         joiner.start();
+        let (needed, supported) = (FeatureLevel::LATEST, old.level);
+        let refusal = format!("needs feature level {needed}, but the peer supports only level {supported}");
         until("the refusal to be logged", PATIENCE, async || {
             let log = cluster.members[0].log_text();
-            holds(log.contains("needs feature level 1, but the peer supports only level 0"), "not yet")
+            holds(log.contains(&refusal), "not yet")
         })
         .await;
         let joiner = &mut cluster.members[3];
@@ -152,14 +165,13 @@ fn an_old_member_gets_no_data_from_a_raised_cluster_until_it_is_upgraded() {
     });
 }
 
-#[test]
-fn old_and_new_members_bootstrap_a_cluster_together() {
+pub(crate) fn old_and_new_members_bootstrap_a_cluster_together(old: Old) {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let mut cluster = Cluster::prepare(bench, Plan::default());
-        cluster.members[0].program = old().path;
+        cluster.members[0].program = old.server().path;
         cluster.start().await;
         cluster.put("key", "value").await;
         cluster.assert_equal_stores().await;
-        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(FeatureLevel::BASE));
+        assert_eq!(cluster.members[1].state().await.unwrap().feature_level, Some(old.level));
     });
 }

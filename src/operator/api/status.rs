@@ -88,7 +88,7 @@ pub struct KvorumClusterStatus {
     #[schemars(length(max = 64))]
     pub kvorum_version: Option<String>,
 
-    /// Feature level of the cluster. At 0, members can roll back to Kvorum 0.1. Level 1 needs 0.2 or later.
+    /// Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, and level 2 needs 0.3 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<i32>,
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 pub(super) use kvorum_client::ServerState;
-use kvorum_client::{Compared, Link, MemberState, StandbyState, Waiting};
+use kvorum_client::{Compared, HistoryState, Link, MemberState, StandbyState, Waiting};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Position;
@@ -23,6 +23,8 @@ pub struct Standing {
     pub unsafe_no_fsync: bool,
     pub compared: Option<Compared>,
     pub standby: Option<StandbyState>,
+    #[doc(hidden)]
+    pub history: Option<HistoryState>,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,
 }
@@ -54,7 +56,7 @@ pub(super) fn running(
         feature_level: Some(standing.feature_level),
         compared: standing.compared.clone(),
         standby: standing.standby.clone(),
-        history: None,
+        history: standing.history.clone(),
         ..MemberState::starting("")
     };
     if standing.is_removed {

@@ -6,6 +6,7 @@
 //!    includes it. An older binary then refuses the directory, and the member refuses older peers.
 //! 4. A command is proposed only if the applied level covers `Command::feature_level`. The proposer checks this,
 //!    because a 0.1 leader cannot. The leader checks it again for forwarded proposals.
+//! 5. From level 2 on, the leader assigns a [`History`] ID if the cluster has none.
 //!
 //! A member that is rolled back between steps 2 and 3 keeps its data and rejoins when it is upgraded again.
 
@@ -13,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
-use kvorum_core::types::MemberId;
+use kvorum_core::types::{MemberId, Term};
+use kvorum_state::apply::{Command, Envelope, History, ProposalId};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,40 +23,64 @@ use tokio::time::{Instant, sleep, timeout};
 use super::codec;
 use super::error::Error;
 use super::shared::Shared;
-use super::types::{CommittedLeaderId, OnAnswer, RaftTerm};
+use super::types::{CommittedLeaderId, OnAnswer, Proposal, RaftTerm};
 
 /// How often the leader checks whether it can raise the level.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Raises the level while this member leads. Returns once the cluster has the highest level that this member allows.
+/// Raises the level and assigns the history ID while this member leads. Returns once neither is left to do.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut status = shared.status.subscribe();
-    while shared.state.feature_level() < shared.levels.get().allowed {
+    loop {
         let current = *status.borrow_and_update();
-        if !current.is_leader() {
+        let can_rise = shared.state.feature_level() < shared.levels.get().allowed;
+        if !can_rise && shared.state.history().is_some() {
+            return;
+        }
+        let is_applied = if current.is_leader() && needs_history(&shared) {
+            assign_history(&shared, current.term).await
+        } else if current.is_leader() && can_rise {
+            raise_level(&shared, current.term).await
+        } else {
             // The sender lives as long as `shared`.
             let _ = status.changed().await;
             continue;
+        };
+        if !is_applied {
+            sleep(POLL_INTERVAL).await;
         }
-        // No member may be added between the check and the append.
-        let changing = shared.changing.lock().await;
-        if let Some(level) = next_level(shared.state.feature_level(), &allowed_levels(&shared))
-            && let Ok(raft) = shared.raft()
-        {
-            // A new leader refuses writes until a quorum has responded, so this may take several attempts.
-            let leader = CommittedLeaderId::new(RaftTerm(current.term.0));
-            let (responder, finished) = oneshot::channel();
-            let responder = OnAnswer::new(move |result| drop(responder.send(result)));
-            if raft.write(codec::raise_level(level)).with_leader(leader).responder(responder).await.is_err() {
-                return;
-            }
-            if let Ok(Ok(Ok(_))) = timeout(shared.request_timeout(), finished).await {
-                tracing::info!(feature_level = level.0, "raised the cluster feature level");
-            }
-        }
-        drop(changing);
-        sleep(POLL_INTERVAL).await;
     }
+}
+
+fn needs_history(shared: &Shared) -> bool {
+    shared.state.feature_level() >= History::FEATURE_LEVEL && shared.state.history().is_none()
+}
+
+async fn assign_history(shared: &Shared, term: Term) -> bool {
+    let envelope = Envelope { id: ProposalId::default(), command: Command::AssignHistory(rand::random()) };
+    append(shared, term, codec::proposal(&envelope.encode())).await
+}
+
+async fn raise_level(shared: &Shared, term: Term) -> bool {
+    // No member may be added between the check and the append.
+    let _changing = shared.changing.lock().await;
+    let Some(level) = next_level(shared.state.feature_level(), &allowed_levels(shared)) else { return false };
+    let is_applied = append(shared, term, codec::raise_level(level)).await;
+    if is_applied {
+        tracing::info!(feature_level = level.0, "raised the cluster feature level");
+    }
+    is_applied
+}
+
+/// Appends an entry to this leader's log, and returns whether it was applied in time. A new leader refuses writes
+/// until a quorum has responded, so this may take several attempts.
+async fn append(shared: &Shared, term: Term, entry: Proposal) -> bool {
+    let Ok(raft) = shared.raft() else { return false };
+    let leader = CommittedLeaderId::new(RaftTerm(term.0));
+    let (responder, finished) = oneshot::channel();
+    let responder = OnAnswer::new(move |result| drop(responder.send(result)));
+    raft.write(entry).with_leader(leader).responder(responder).await.is_ok()
+        && matches!(timeout(shared.request_timeout(), finished).await, Ok(Ok(Ok(_))))
 }
 
 /// Returns the level to raise the cluster to, given the level that each member allows.
@@ -72,14 +98,15 @@ fn allowed_levels(shared: &Shared) -> Vec<Option<FeatureLevel>> {
     membership.nodes().map(|(id, _)| Some(levels(*id)?.allowed)).collect()
 }
 
-/// Waits until the level is as high as the members allow, but at most for a request timeout.
+/// Waits until the level is as high as the members allow and the cluster has the history ID that the level calls for,
+/// but at most for a request timeout.
 pub(super) async fn wait_until_settled(shared: &Shared) {
     let deadline = shared.request_deadline();
     loop {
         let applied = shared.applied.index();
         let lowest =
             allowed_levels(shared).into_iter().flatten().min().unwrap_or(shared.levels.get().allowed);
-        if lowest <= shared.state.feature_level() || Instant::now() >= deadline {
+        if (lowest <= shared.state.feature_level() && !needs_history(shared)) || Instant::now() >= deadline {
             return;
         }
         if shared.applied.wait(applied + 1, Instant::now() + POLL_INTERVAL).await == Err(Error::Stopped) {

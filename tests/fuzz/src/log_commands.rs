@@ -69,7 +69,8 @@ fn history() -> Vec<Command> {
     let root = || "root".to_owned();
     let perm = Some(authpb::Permission { perm_type: 2, key: "a".into(), range_end: "c".into() });
     vec![
-        Command::RaiseFeatureLevel(1),
+        Command::RaiseFeatureLevel(2),
+        Command::AssignHistory(0x0123_4567_89ab_cdef),
         Command::LeaseGrant(pb::LeaseGrantRequest { id: 7, ttl: 60 }),
         Command::Put(put("a", 0)),
         Command::Put(put("b", 7)),

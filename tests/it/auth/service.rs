@@ -86,7 +86,7 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
         assert_eq!(peer.http("POST", &grant, "").await.0, 404);
         client.give_leave(&disk).await.unwrap();
         member.ready().await;
-        member.wait_for_level(FeatureLevel(1)).await;
+        member.wait_for_level(FeatureLevel::LATEST).await;
         for path in
             ["/members", "/members/promote/1", "/v3/cluster/member/add", "/etcdserverpb.Cluster/MemberAdd"]
         {

@@ -1,8 +1,6 @@
 //! Test data, and the programs that save and restore it.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum::proto::etcdserverpb as pb;
@@ -11,6 +9,7 @@ use tokio::process::Command;
 
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::cluster::{Cluster, Plan};
+pub(super) use crate::common::edit::checksums;
 use crate::common::member::Member;
 use crate::common::tools::{Server, tool};
 
@@ -164,18 +163,4 @@ pub(super) fn assert_fails(result: Result<String, String>, expected: &str) {
         result.as_ref().is_err_and(|error| error.contains(expected)),
         "expected {expected:?}: {result:?}"
     );
-}
-
-/// Returns the checksum of every file below `directory`, by relative path.
-pub(super) fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
-    let mut files = BTreeMap::new();
-    for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
-        let (path, name) = (entry.path(), PathBuf::from(entry.file_name()));
-        if path.is_dir() {
-            files.extend(checksums(&path).into_iter().map(|(inner, sum)| (name.join(inner), sum)));
-        } else {
-            files.insert(name, crc32c::crc32c(&fs::read(path).unwrap()));
-        }
-    }
-    files
 }

@@ -210,3 +210,18 @@ fn force_new_cluster_starts_a_restored_member_without_its_peers() {
         assert_eq!(etcdctl(member, "get k").await, "k\nv\n");
     });
 }
+
+#[test]
+fn a_restored_cluster_has_a_new_history_id() {
+    test(async |bench| {
+        let mut member = single(bench, "kvorum");
+        start(&mut member).await;
+        etcdctl(&member, "put k v").await;
+        let (before, file) = (member.history().await, save(&member).await);
+        restore_again(&mut member, &file, "").await;
+        member.ready().await;
+        let after = member.state().await.unwrap().history.unwrap();
+        assert_ne!(after.id, before.id);
+        assert_eq!((before.since_revision, after.since_revision), (1, 2));
+    });
+}

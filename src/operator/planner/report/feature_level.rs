@@ -28,7 +28,7 @@ pub(super) fn condition(observed: &Observed) -> Option<Verdict> {
     };
     let verdict =
         conflict(observed).or_else(|| waiting.first().map(|(field, needs)| pending(observed, field, *needs)));
-    Some(verdict.unwrap_or_else(|| reached(level, requested)))
+    Some(verdict.unwrap_or_else(|| reached(observed, level, requested)))
 }
 
 /// Reports members or a spec that are behind a level that was already raised.
@@ -67,9 +67,12 @@ fn pending(observed: &Observed, field: &str, needs: FeatureLevel) -> Verdict {
     (False, FeatureLevelPending, format!("{waiting}: {cause}"))
 }
 
-fn reached(level: FeatureLevel, requested: Option<FeatureLevel>) -> Verdict {
-    if requested == Some(level) && level < FeatureLevel::LATEST {
-        let release = minimum_release(level);
+fn reached(observed: &Observed, level: FeatureLevel, requested: Option<FeatureLevel>) -> Verdict {
+    let release = minimum_release(level);
+    // Members that still run the level's own release have nothing to defer. Without members, assume the latest.
+    let newest = observed.releases.values().max();
+    let supported = newest.map_or(FeatureLevel::LATEST, |newest| FeatureLevel::supported_by(*newest));
+    if requested == Some(level) && level < supported {
         let message =
             format!("spec.featureLevel keeps the level at {level}; rollback to Kvorum {release} is possible");
         return (True, FeatureLevelDeferred, message);

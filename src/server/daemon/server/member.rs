@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use kvorum_bootstrap::{self as bootstrap, Identity, Standing};
-use kvorum_client::{Link, Measured, Names, StandbyPhase, StandbyState};
+use kvorum_client::{HistoryState, Link, Measured, Names, StandbyPhase, StandbyState};
 use kvorum_core::clock::{Clock, SystemClock, WallClock};
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::{Applier, State};
@@ -144,6 +144,10 @@ impl Member {
             feature_level: state.feature_level(),
             compared: checker.compared(),
             standby: standby_state(&state),
+            history: state.history().map(|history| HistoryState {
+                id: format!("{:016x}", history.id),
+                since_revision: history.since_revision.0,
+            }),
         };
         let state = self.state.clone();
         bootstrap::Running {

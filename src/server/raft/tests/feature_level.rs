@@ -33,7 +33,7 @@ async fn a_learner_that_defers_holds_the_level_back() {
     let command = Command::RaiseFeatureLevel(NEW);
     let error = cluster.handle(1).propose(command.clone()).await.unwrap_err();
     assert!(
-        error.to_string().contains("needs cluster feature level 1, but the cluster is at level 0"),
+        error.to_string().contains("needs cluster feature level 2, but the cluster is at level 0"),
         "{error}"
     );
 
@@ -97,4 +97,20 @@ async fn an_unknown_request_leaves_the_control_connection_open() {
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
     assert!(matches!(peer.control.request(Request::Ping, PATIENCE).await, Ok(Reply::Pong(_))));
     assert_eq!(cluster.handle(1).peers()[0].active_since, connected_at);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_history_id_needs_level_2() {
+    let mut cluster = TestCluster::found([1]).await;
+    cluster.crash(1).await;
+    cluster.members.get_mut(&1).unwrap().feature_levels.allowed = FeatureLevel(1);
+    cluster.start(1);
+    cluster.put(1, "key").await.unwrap();
+    let error = cluster.handle(1).propose(Command::AssignHistory(7.try_into().unwrap())).await.unwrap_err();
+    assert!(error.to_string().contains("level 2, but the cluster is at level 1"), "{error}");
+    assert_eq!(cluster.state(1).history(), None);
+
+    cluster.restart_allowing_new_level(1).await;
+    cluster.handle(1).wait_for_feature_level().await;
+    assert_eq!(cluster.state(1).history().unwrap().since_revision, Revision(2));
 }

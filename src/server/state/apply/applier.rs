@@ -12,6 +12,7 @@ use kvorum_core::types::{LeaseId, LogIndex, Revision, Term};
 
 use super::checkpoint::{Checkpoint, RestoreError, Restored};
 use super::command::{Command, Envelope};
+use super::history::History;
 use super::outcome::{Outcome, Rejection};
 use super::proposals::Proposals;
 use super::state::{Cluster, State};
@@ -245,6 +246,15 @@ impl Applier {
             }
             Command::RaiseFeatureLevel(level) => Ok(self.alter(|cluster| {
                 cluster.feature_level = cluster.feature_level.max(level);
+                Outcome::Applied
+            })),
+            Command::AssignHistory(id) => Ok(self.alter(|cluster| {
+                // A checkpoint of a lower level must stay readable by older releases.
+                if cluster.feature_level >= History::FEATURE_LEVEL {
+                    cluster
+                        .history
+                        .get_or_insert(History { id, since_revision: self.state.store().revision() });
+                }
                 Outcome::Applied
             })),
             Command::SetClusterVersion(version) => Ok(self.alter(|cluster| {

@@ -9,7 +9,7 @@
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
 //!              u64 number of hashes, each: u32 hash, i64 compacted revision, i64 hashed revision
 //! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."},
-//!              and "import" if one has begun (`standby::Import`)
+//!              "import" if one has begun (`standby::Import`), and since version 3 "history" (`apply::history`)
 //! 3 proposals  u64 number of origins, each: u64 member, u64 number of runs, each: u64 highest sequence,
 //!              256 times u64 bits of applied sequences (`apply::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)

@@ -102,6 +102,7 @@ fn to_proto(command: &Command) -> envelope::Command {
         Command::SetClusterVersion(version) => envelope::Command::ClusterVersion(version.clone()),
         Command::BumpRevision { by } => envelope::Command::BumpRevision(*by),
         Command::RaiseFeatureLevel(level) => envelope::Command::RaiseFeatureLevel(level.0),
+        Command::AssignHistory(id) => envelope::Command::AssignHistory(id.get()),
         Command::Lease(command) => lease_to_proto(command),
         Command::Auth(command) => {
             envelope::Command::Auth(proto::AuthChange { auth_command: Some((**command).clone()) })
@@ -158,6 +159,9 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
             return Err(unknown("feature level", level));
         }
         envelope::Command::RaiseFeatureLevel(level) => Command::RaiseFeatureLevel(FeatureLevel(level)),
+        envelope::Command::AssignHistory(id) => {
+            Command::AssignHistory(id.try_into().map_err(|_| missing("history ID"))?)
+        }
         envelope::Command::Auth(change) => {
             Command::Auth(Box::new(change.auth_command.ok_or_else(|| missing("auth command"))?))
         }

@@ -3,10 +3,13 @@
 //! The encoding is made once, by the member that proposes; the same bytes go to the log, to peers
 //! and to apply. Everything that could differ between members (time, random numbers) is already in it.
 
+use std::num::NonZeroU64;
+
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
+use super::history::History;
 use crate::auth::{self, AuthCommand, Identity};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{DeleteOp, Op, PutOp, TxnOp};
@@ -59,6 +62,9 @@ pub enum Command {
     Auth(Box<AuthCommand>),
     #[doc(hidden)]
     Standby(Box<Step>),
+    /// Sets the history ID, unless the cluster already has one.
+    #[doc(hidden)]
+    AssignHistory(NonZeroU64),
     /// A client's command, which is applied only if the user still has permission. It cannot be nested.
     AsUser {
         identity: Identity,
@@ -82,6 +88,7 @@ impl Command {
             Command::Lease(command) => command.name(),
             Command::Auth(command) => auth::command_name(command),
             Command::Standby(step) => step.name(),
+            Command::AssignHistory(_) => "AssignHistory",
             Command::AsUser { command, .. } => command.name(),
         }
     }
@@ -131,6 +138,7 @@ impl Command {
             | Command::BumpRevision { .. } => FeatureLevel::BASE,
             Command::RaiseFeatureLevel(level) => (*level).max(FeatureLevel(1)),
             Command::Lease(_) | Command::Auth(_) | Command::Standby(_) => FeatureLevel(1),
+            Command::AssignHistory(_) => History::FEATURE_LEVEL,
             Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),
         }
     }

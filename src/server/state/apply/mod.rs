@@ -9,12 +9,15 @@ mod applier;
 mod proposals;
 mod state;
 mod checkpoint;
+mod history;
 mod image;
 
 pub use applier::{Applied, Applier};
 pub(crate) use checkpoint::Restored;
 pub use checkpoint::{Checkpoint, RestoreError};
 pub use command::{Command, DecodeError, Envelope, ProposalId};
+#[doc(hidden)]
+pub use history::History;
 #[doc(hidden)]
 pub use image::{Image, ImageBuilder};
 pub use outcome::{Outcome, Rejection};

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::history::History;
 use crate::auth::{AuthStore, Sessions};
 use crate::lease::LeaseTable;
 use crate::mvcc::{Leases, Store};
@@ -25,6 +26,8 @@ pub(super) struct Cluster {
     pub(super) version: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) import: Option<Import>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) history: Option<History>,
     /// A checkpoint stores this in its version number.
     #[serde(skip)]
     pub(super) feature_level: FeatureLevel,
@@ -160,6 +163,11 @@ impl State {
 impl State {
     pub fn import(&self) -> Option<Import> {
         self.shared.cluster.load().import.clone()
+    }
+
+    /// Returns `None` below [`History::FEATURE_LEVEL`], and until the leader has assigned the ID.
+    pub fn history(&self) -> Option<History> {
+        self.shared.cluster.load().history
     }
 
     /// Makes this member refuse clients while the cluster is empty.

@@ -1,6 +1,7 @@
 //! The state machine as its callers see it.
 
 use bytes::Bytes;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind, Member, Refusal};
 use kvorum_core::types::{LeaseId, LogIndex, MemberId, Revision, Term};
 use kvorum_proto::etcdserverpb as pb;
@@ -11,7 +12,9 @@ use proptest::test_runner::RngSeed;
 use prost::Message;
 
 use super::proposals::{Proposals, WINDOW};
-use super::{Applied, Applier, Command, Envelope, Outcome, ProposalId, Rejection, RestoreError, codec};
+use super::{
+    Applied, Applier, Command, Envelope, History, Outcome, ProposalId, Rejection, RestoreError, codec,
+};
 use crate::mvcc::{
     Compare, CompareResult, CompareTarget, DeleteOp, EventKind, KeyRange, Op, PutOp, RangeOp, Sort,
     SortTarget, TxnOp,
@@ -235,9 +238,37 @@ fn a_refused_checkpoint_says_what_is_wrong() {
         "not a checkpoint: it begins with [73, 6f, 6d, 65, 74, 68, 69, 6e], \
          a checkpoint begins with [4b, 56, 4f, 52, 55, 4d, 43, 50]"
     );
-    assert_eq!(refusal(b"KVORUMCP\x09\0\0\0"), "checkpoint has version 9, this server reads versions 1 to 2");
+    assert_eq!(refusal(b"KVORUMCP\x09\0\0\0"), "checkpoint has version 9, this server reads versions 1 to 3");
     assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x04"), "checkpoint section position: found section 4 instead");
     assert_eq!(refusal(b"KVORUMCP\x01\0\0\0\x01\xff"), "checkpoint ends within section position");
+}
+
+#[test]
+fn the_first_history_id_at_level_2_wins_and_is_in_checkpoints() {
+    let assign = |id: u64| Command::AssignHistory(id.try_into().unwrap());
+    assert_eq!(assign(1).feature_level(), FeatureLevel(2));
+    let mut log = Log::new();
+    log.apply(Command::RaiseFeatureLevel(FeatureLevel(1)));
+    log.apply(assign(5));
+    assert!(!written(&log.applier).windows(7).any(|bytes| bytes == b"history"));
+
+    log.apply(Command::RaiseFeatureLevel(FeatureLevel(2)));
+    for command in [put("a", "1"), assign(u64::MAX), put("a", "2"), assign(7)] {
+        log.apply(command).outcome.unwrap();
+    }
+    let expected = Some(History { id: u64::MAX.try_into().unwrap(), since_revision: Revision(2) });
+    assert_eq!(log.applier.state().history(), expected);
+    let mut other = Applier::new();
+    other.restore(&mut written(&log.applier).as_slice()).unwrap();
+    assert_eq!(other.state().history(), expected);
+}
+
+#[test]
+fn a_history_id_of_zero_is_damage() {
+    use kvorum_proto::command::{self as proto, envelope};
+    let message =
+        proto::Envelope { command: Some(envelope::Command::AssignHistory(0)), ..Default::default() };
+    assert!(!Envelope::decode(message.encode_to_vec().into()).unwrap_err().is_newer);
 }
 
 #[test]

@@ -166,7 +166,8 @@ fn is_internal(command: &Command) -> bool {
         | Command::UpdateMember { .. }
         | Command::SetClusterVersion(_)
         | Command::BumpRevision { .. }
-        | Command::RaiseFeatureLevel(_) => true,
+        | Command::RaiseFeatureLevel(_)
+        | Command::AssignHistory(_) => true,
     }
 }
 

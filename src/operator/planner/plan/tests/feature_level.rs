@@ -96,6 +96,22 @@ fn a_requested_level_waits_for_the_members_and_then_for_the_leader() {
 }
 
 #[test]
+fn an_upgrade_to_0_3_can_be_rolled_back_until_level_2() {
+    let mut world = raised(3);
+    apply(&mut world, 3, Some(1));
+    assert_condition(&world, FeatureLevelReady, True, FeatureLevelDeferred, "rollback to Kvorum 0.2");
+    apply(&mut world, 2, Some(2));
+    assert_condition(&world, FeatureLevelReady, False, MembersTooOld, "must run Kvorum 0.3");
+    apply(&mut world, 3, Some(2));
+    world.feature_level = FeatureLevel(2);
+    world.settle();
+    assert_condition(&world, FeatureLevelReady, True, FeatureLevelCurrent, "level 2");
+    apply(&mut world, 2, None);
+    assert_condition(&world, Degraded, True, DowngradeRefused, "0.3");
+    assert_eq!(world.serving_voters(), 2);
+}
+
+#[test]
 fn ending_a_deferral_is_a_rolling_update() {
     let mut world = World::settled(3);
     apply(&mut world, 2, Some(0));

@@ -3,6 +3,7 @@
 mod durability;
 mod fixture;
 
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::reason::ReasonCode::{
     Standby, StandbyFenced, StandbyInvalid, StandbyNotEmpty, StandbyOutOfOrder, StandbyPromoted,
@@ -227,4 +228,17 @@ fn histories_of_different_sessions_are_neither_compared_nor_watched_together() {
     hub.notify(old.store().revision(), &[]);
     assert!(matches!(stream.take(), Next::Message(Message::Closed(CloseReason::ImportRestarted))));
     assert_eq!(old.client_access(), ClientAccess::Following { allow_reads: false });
+}
+
+#[test]
+fn a_history_id_is_assigned_during_an_import_and_outlasts_it() {
+    let mut node = Node::new();
+    node.begin(0);
+    node.run(Command::RaiseFeatureLevel(FeatureLevel(2)));
+    node.run(Command::AssignHistory(7.try_into().unwrap()));
+    let session = node.begin(500);
+    node.send(Request::Follow(pb::FollowRequest { session, revision: 500, ..Default::default() }));
+    node.send(Request::Promote(pb::PromoteRequest { session, revision: 500, ..Default::default() }));
+    let history = node.applier.state().history().unwrap();
+    assert_eq!((history.id.get(), history.since_revision), (7, Revision(1)));
 }

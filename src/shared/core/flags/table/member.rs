@@ -14,7 +14,7 @@ pub(super) const KVORUM: &[Flag] = &[
     Flag::text("kvorum-max-feature-level", "")
         .releases(Releases::Kvorum)
         .range("0 or higher; empty means the highest level of this release")
-        .help("Highest feature level that the leader may raise the cluster to. Set 0 during an upgrade from 0.1 to \
+        .help("Highest feature level that the leader may raise the cluster to. Set the current level during an upgrade to \
                keep rollback possible. It never lowers the cluster's level."),
     Flag::int("kvorum-memory-limit-bytes", "0")
         .releases(Releases::Kvorum)

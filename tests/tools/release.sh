@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# release.sh RELEASE COMMIT DIRECTORY: builds an earlier Kvorum from this repository's history, for the upgrade tests.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+release=$1 commit=$2 directory=$3
+if ! git cat-file -e "$commit^{commit}"; then
+  echo "commit $commit is not in this clone: run 'git fetch --unshallow'" >&2
+  exit 1
+fi
+host=$(tests/tools/rust.sh)
+source=$(mktemp -d)
+trap 'rm -rf "$source"' EXIT
+git archive "$commit" | tar -x -C "$source"
+
+# Static, so that the programs also run in the container images.
+cd "$source"
+CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false RUSTFLAGS='-C target-feature=+crt-static' \
+  cargo build --locked --bins --target "$host" --target-dir target
+for program in kvorum kvorumctl kvorum-operator; do
+  install -m 755 "target/$host/debug/$program" "$directory/$program-$release"
+done
