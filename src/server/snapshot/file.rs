@@ -8,7 +8,7 @@ use kvorum_storage::segments::Segments;
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use crate::bbolt::Database;
-use crate::import::{load_into, read_compacted, scan_records};
+use crate::import::{load_into, read_compacted, scan_records, validate_records};
 use crate::source::FileSource;
 use crate::{Error, FileError, HashKv, Progress, Snapshot, Source, Status, StoredRecord, Summary};
 
@@ -76,6 +76,17 @@ pub fn scan(
 /// Runs [`scan`] only to check the structure and to get the summary.
 pub fn summarize(path: &Path, checksum: Checksum, progress: Progress<'_>) -> Result<Summary, FileError> {
     scan(path, checksum, |_| Ok(()), progress)
+}
+
+/// Runs [`scan`] with the checks that an import applies to each record. It does not verify the checksum.
+#[doc(hidden)]
+pub fn validate(
+    path: &Path,
+    visit: impl FnMut(StoredRecord<'_>),
+    progress: Progress<'_>,
+) -> Result<Summary, FileError> {
+    read_file(path, Checksum::Ignore, progress, |source, progress| validate_records(source, visit, progress))
+        .map_err(|error| error.in_file(path))
 }
 
 /// Verifies the checksum and then runs `read`. Each pass counts as half of the progress.

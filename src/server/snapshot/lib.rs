@@ -16,7 +16,7 @@ mod status;
 
 pub use error::{Error, FileError};
 pub use export::Export;
-pub use file::{Checksum, compacted_revision, hash_kv, load_file, scan, status, summarize, verify};
+pub use file::{Checksum, compacted_revision, hash_kv, load_file, scan, status, summarize, validate, verify};
 pub use import::{Snapshot, Summary, load};
 pub use kvorum_state::auth::AuthImage;
 pub use kvorum_state::mvcc::{HashKv, StoredRecord};
