@@ -63,7 +63,9 @@ pub(crate) async fn unpack<W: Write + Send + 'static>(
         let mut buffer = vec![0; CHUNK_BYTES];
         while let count @ 1.. = input.read(&mut buffer).map_err(|error| damaged(&name, error))? {
             output.write_all(&buffer[..count]).map_err(|error| {
-                Reason::LocalIoError.error(format!("cannot write the uncompressed copy of {name}: {error}"))
+                Reason::LocalIoError.error(format!(
+                    "cannot write the uncompressed copy of {name}: {error}; it needs that much free space"
+                ))
             })?;
         }
         Ok(output)

@@ -5,20 +5,25 @@ use std::path::Path;
 use std::pin::pin;
 
 use futures::TryStreamExt;
-use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Window};
+use jiff::Timestamp;
+use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, HistorySummary, Window};
 use serde::Serialize;
 
 use crate::archive::segment;
 use crate::catalog::Catalog;
+use crate::history::{Histories, History, audit};
 use crate::restore::plan;
-use crate::{Progress, Result, Store, download};
+use crate::snapshot_file::SnapshotFile;
+use crate::{Progress, Result, Selection, Store, download};
 
 #[derive(Debug, Serialize)]
 pub struct Listing {
     /// Oldest first.
     pub backups: Vec<ListedBackup>,
     pub windows: Vec<ListedWindow>,
-    /// The errors of documents that cannot be read.
+    /// Oldest first.
+    pub histories: Vec<ListedHistory>,
+    /// The objects that cannot be used, and the backups from a wrong clock.
     pub warnings: Vec<String>,
 }
 
@@ -36,6 +41,19 @@ pub struct ListedWindow {
     pub schedule: String,
     #[serde(flatten)]
     pub window: Window,
+    pub history: String,
+    pub gaps: Vec<Gap>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ListedHistory {
+    #[serde(flatten)]
+    pub summary: HistorySummary,
+    pub cluster_id: String,
+    pub epoch: String,
+    /// The IDs of the histories in the store that this one continues.
+    pub continues: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -44,48 +62,85 @@ pub struct Verification {
     pub segments: usize,
     /// The last revision that was verified.
     pub revision: i64,
+    /// When that revision was archived or backed up.
+    pub time: Timestamp,
 }
 
-pub async fn list(store: &Store, schedule: Option<&str>) -> Result<Listing> {
-    let catalog = Catalog::load(store).await?.restrict_to(schedule);
-    let windows = catalog.windows().into_iter().map(|(chain, window)| ListedWindow {
-        chain: chain.id.clone(),
-        schedule: chain.header.schedule.clone(),
-        window,
-    });
-    let backups = catalog.backups.iter();
-    Ok(Listing {
-        backups: backups
+/// Only the schedule and the history of `selection` apply.
+pub async fn list(store: &Store, selection: &Selection, scratch: &Path) -> Result<Listing> {
+    Ok(listing(&audit::load_catalog(store, scratch).await?, selection))
+}
+
+fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
+    let all = Histories::of(catalog);
+    let selected = all.iter().filter(|history| selection.history.as_ref().is_none_or(|id| id == history.id));
+    let mut selected: Vec<_> =
+        selected.filter_map(|history| history.of_schedule(selection.schedule.as_deref())).collect();
+    selected.sort_by_cached_key(|history| history.summary().time);
+
+    let mut backups: Vec<_> = selected.iter().flat_map(|history| &history.backups).collect();
+    backups.sort_by_key(|backup| backup.time());
+    let describe = |history: &History<'_>| ListedHistory {
+        summary: history.summary(),
+        cluster_id: history.timeline().cluster_id,
+        epoch: history.timeline().epoch,
+        continues: all.continued_by(history.id).into_iter().map(str::to_owned).collect(),
+    };
+    let baseless =
+        catalog.orphans.iter().filter(|orphan| orphan.error.is_none() && orphan.chain.last_revision() > 1);
+    let future =
+        backups.iter().filter(|backup| backup.info().time.duration_since(backup.time()).as_mins() > 0);
+    Listing {
+        windows: selected.iter().flat_map(windows).collect(),
+        histories: selected.iter().map(describe).collect(),
+        warnings: (catalog.errors().map(ToString::to_string))
+            .chain(baseless.map(|orphan| format!("chain {} has no base backup", orphan.chain.id)))
+            .chain(future.map(|backup| {
+                format!(
+                    "backup {} has a later time than the store recorded; check the clocks",
+                    backup.info().name
+                )
+            }))
+            .collect(),
+        backups: (backups.iter())
             .map(|backup| ListedBackup { info: backup.info().clone(), intact: backup.intact })
             .collect(),
-        windows: windows.collect(),
-        warnings: catalog.unreadable.iter().map(|entry| entry.error.to_string()).collect(),
-    })
+    }
+}
+
+fn windows(history: &History<'_>) -> Vec<ListedWindow> {
+    let windows = history.spans().into_iter().filter_map(|span| {
+        let (window, gaps) = history.window(span)?;
+        let (chain, schedule) = (span.chain.id.clone(), span.chain.header.schedule.clone());
+        Some(ListedWindow { chain, schedule, window, history: history.id.to_owned(), gaps })
+    });
+    windows.collect()
 }
 
 /// Reads and checks everything that a restore with the same arguments would read.
 pub async fn verify(
     store: &Store,
-    selection: &crate::Selection,
+    selection: &Selection,
+    scratch: &Path,
     progress: &Progress,
 ) -> Result<Verification> {
-    let catalog = Catalog::load(store).await?.restrict_to(selection.schedule.as_deref());
-    let plan = plan::choose(&catalog, selection.backup.as_deref(), selection.target)?;
-    download::read_backup(store, &plan.base, std::io::sink(), progress).await?;
-    let mut revision = plan.base.info.revision;
+    let plan = plan::prepare(store, &audit::load_catalog(store, scratch).await?, selection).await?;
+    let scan = SnapshotFile::scan_backup(store, &plan.base, &[], scratch, progress).await?;
+    let (mut revision, mut time) = (scan.revision, plan.base.info.time);
     let mut segments = pin!(segment::read_all(store, &plan.chain, &plan.segments, progress));
     while let Some(segment) = segments.try_next().await? {
-        let included = segment.records.iter().filter(|record| selection.target.includes(record));
-        revision = included.fold(revision, |revision, record| revision.max(record.revision));
+        let last =
+            segment.records.iter().rfind(|record| (revision + 1..=plan.revision).contains(&record.revision));
+        (revision, time) = last.map_or((revision, time), |record| (record.revision, record.time()));
     }
-    Ok(Verification { backup: plan.base.info.clone(), segments: plan.segments.len(), revision })
+    plan.check_reached(revision)?;
+    Ok(Verification { backup: plan.base.info, segments: plan.segments.len(), revision, time })
 }
 
 /// Saves the named or newest backup as a plain etcd snapshot. If this fails, `output` stays as it was.
 pub async fn fetch(
     store: &Store,
-    name: Option<&str>,
-    schedule: Option<&str>,
+    selection: &Selection,
     output: &Path,
     progress: &Progress,
 ) -> Result<BackupInfo> {
@@ -96,9 +151,9 @@ pub async fn fetch(
             Reason::InvalidArgument.error(format!("--output={}: use a regular file", output.display()))
         );
     }
-    let catalog = Catalog::load_backups(store).await?.restrict_to(schedule);
-    let manifest = &catalog.backup(name)?.manifest;
     let directory = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let catalog = audit::load_catalog(store, directory).await?;
+    let manifest = &plan::newest_backup(&catalog, selection)?.manifest;
     let file = tempfile::Builder::new().suffix(".part").tempfile_in(directory).map_err(failed)?;
     download::read_backup(store, manifest, file.reopen().map_err(failed)?, progress).await?;
     file.as_file().sync_all().map_err(failed)?;

@@ -5,11 +5,15 @@
 //! backups/NAME/manifest.json           written last, and makes the backup exist
 //! archive/CHAIN/chain.json             written first
 //! archive/CHAIN/AFTER-LAST-TIME.zst    a segment
+//! archive/CHAIN/REV-REV-TIME-TIME.gap  a period in which an archiver was behind
+//! histories/NAME.json                  the histories of backups and chains that do not name theirs
 //! ```
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, check_name};
+use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, check_name};
 use ring::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -18,17 +22,59 @@ use crate::Result;
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const ARCHIVE: &str = "archive";
+pub(crate) const HISTORIES: &str = "histories";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
 const FORMAT_VERSION: u64 = 1;
+/// Begins the unique part of a snapshot's file name if a timeline's tag follows.
+const TAG_PREFIX: &str = "0003";
 
-/// One linear history. Disaster recovery keeps the cluster ID but may reuse revisions, so the epoch is part of it.
+/// What a cluster says about its identity. Two histories can share it, if a cluster has no incarnation or its volumes
+/// were copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Timeline {
     pub cluster_id: String,
+    /// Quorum-loss recovery keeps the cluster ID but may reuse revisions. Empty for etcd.
     pub epoch: String,
+    /// The random history ID in `/kvorum/state`. Empty for etcd and below feature level 2.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub incarnation: String,
+}
+
+impl Timeline {
+    /// Returns whether both can be the same cluster, perhaps before and after an upgrade.
+    pub(crate) fn may_equal(&self, other: &Timeline) -> bool {
+        (&self.cluster_id, &self.epoch) == (&other.cluster_id, &other.epoch)
+            && (self.incarnation == other.incarnation
+                || self.incarnation.is_empty()
+                || other.incarnation.is_empty())
+    }
+
+    fn tag(&self) -> String {
+        derive_id(&[&self.cluster_id, &self.epoch, &self.incarnation])[..6].to_owned()
+    }
+}
+
+/// A history from which another one took its data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Ancestor {
+    pub history: String,
+    /// The last revision that both have in common.
+    pub revision: i64,
+    /// The ancestor's last revision when the other branched off. If it has a later one, it lived on.
+    pub seen_revision: i64,
+}
+
+/// The digest of one record of a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Sample {
+    pub revision: i64,
+    pub sub_revision: u32,
+    pub digest: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,15 +82,27 @@ pub(crate) struct Timeline {
 pub(crate) struct Manifest {
     #[serde(flatten)]
     pub info: BackupInfo,
-    /// etcd does not report a snapshot's revision. It is between this and `info.revision`.
+    /// Kvorum 0.2 knew only that the revision of etcd's snapshot is between this and `info.revision`.
     pub min_revision: i64,
     /// The file name of the snapshot.
     pub snapshot: String,
     /// Identifies retries of one request.
     pub request_id: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub incarnation: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub continues: Vec<Ancestor>,
+    /// Absent in manifests of Kvorum 0.2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub samples: Option<Vec<Sample>>,
 }
 
 impl Manifest {
+    pub(crate) fn timeline(&self) -> Timeline {
+        let (cluster_id, epoch) = (self.info.cluster_id.clone(), self.info.epoch.clone());
+        Timeline { cluster_id, epoch, incarnation: self.incarnation.clone() }
+    }
+
     pub(crate) fn path(name: &str) -> String {
         format!("{BACKUPS}/{name}/{MANIFEST_FILE}")
     }
@@ -74,6 +132,15 @@ pub(crate) struct ChainHeader {
     #[serde(flatten)]
     pub timeline: Timeline,
     pub start_time: Timestamp,
+    /// Empty until the chain has a base backup, and in chains of Kvorum 0.2.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub history: String,
+    /// Distinguishes the two causes of an empty `history`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_base: bool,
+    /// The clock was set back from this time, so an earlier chain claims the same times.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_set_back_from: Option<Timestamp>,
 }
 
 impl ChainHeader {
@@ -112,15 +179,52 @@ impl SegmentName {
     }
 }
 
+/// A gap's object is empty, so that a listing shows the gaps. A restore finds them in the segments.
+pub(crate) fn gap_path(chain: &str, gap: &Gap) -> String {
+    format!("{ARCHIVE}/{chain}/{}", gap_file(gap))
+}
+
+fn gap_file(gap: &Gap) -> String {
+    let (start, end) = (gap.start_time.as_microsecond(), gap.end_time.as_microsecond());
+    format!("{:019}-{:019}-{start}-{end}.gap", gap.start_revision, gap.end_revision)
+}
+
+pub(crate) fn parse_gap(file: &str) -> Option<Gap> {
+    let mut numbers = file.strip_suffix(".gap")?.split('-').map(|number| number.parse().ok());
+    let (start_revision, end_revision) = (numbers.next()??, numbers.next()??);
+    let mut time = || Timestamp::from_microsecond(numbers.next()??).ok();
+    let gap = Gap { start_time: time()?, end_time: time()?, start_revision, end_revision };
+    (gap_file(&gap) == file).then_some(gap)
+}
+
+/// Fixes inferred histories, because deleting objects can change the inference.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Assignments {
+    /// A document overrides those of a lower rank.
+    pub rank: u64,
+    /// History IDs by the path of a snapshot or a chain header.
+    pub histories: BTreeMap<String, String>,
+}
+
 /// Returns a unique name that sorts by time.
 pub(crate) fn generate_name() -> String {
     format!("{}-{:08x}", Timestamp::now().strftime("%Y%m%d-%H%M%S"), rand::random::<u32>())
 }
 
-/// Returns a unique file name that shows its schedule, so that retention can clean up after a crash.
-pub(crate) fn generate_snapshot_file(schedule: Option<&str>) -> String {
+/// Returns a unique file name that shows its schedule and its timeline, even if there is no readable manifest.
+pub(crate) fn generate_snapshot_file(schedule: Option<&str>, timeline: &Timeline) -> String {
     let owner = schedule.map_or("manual".to_owned(), owner_tag);
-    format!("{owner}-{:016x}{SNAPSHOT_SUFFIX}", rand::random::<u64>())
+    format!("{owner}-{TAG_PREFIX}{}{:06x}{SNAPSHOT_SUFFIX}", timeline.tag(), rand::random::<u32>() >> 8)
+}
+
+pub(crate) fn is_snapshot(file: &str) -> bool {
+    file.ends_with(SNAPSHOT_SUFFIX)
+}
+
+/// Returns `None` for a file name of Kvorum 0.2, which has no tag.
+pub(crate) fn is_snapshot_from(file: &str, timeline: &Timeline) -> Option<bool> {
+    Some(file.split_once('-')?.1.strip_prefix(TAG_PREFIX)?.starts_with(&timeline.tag()))
 }
 
 pub(crate) fn is_snapshot_of(file: &str, schedule: &str) -> bool {
@@ -131,7 +235,17 @@ pub(crate) fn is_snapshot_of(file: &str, schedule: &str) -> bool {
 }
 
 fn owner_tag(schedule: &str) -> String {
-    hex(&digest(&SHA256, schedule.as_bytes()).as_ref()[..8])
+    short_digest(schedule.as_bytes())
+}
+
+/// Returns an ID that every process computes alike.
+pub(crate) fn derive_id(parts: &[&str]) -> String {
+    short_digest(parts.join("\n").as_bytes())
+}
+
+/// Returns the first 16 hexadecimal digits of the SHA-256.
+pub(crate) fn short_digest(bytes: &[u8]) -> String {
+    hex(&digest(&SHA256, bytes).as_ref()[..8])
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

@@ -1,13 +1,14 @@
 //! Backups, change archives, restore and migration.
 //!
-//! `save` and `archive` write to a `store`, in the format of `layout`. `catalog` reads what a store holds, and
-//! `retention` and `restore` plan from that with pure functions. [`feed`] watches a cluster's revisions, and [`load`]
-//! imports them into a standby cluster, for both restore and [`migrate`].
+//! `save` and `archive` write to a `store`, in the format of `layout`. `catalog` reads what a store holds,
+//! `history` says whose data it is, and `retention` and `restore` plan from both with pure functions.
+//! [`feed`] watches a cluster's revisions, and [`load`] imports them into a standby cluster, for both restore and [`migrate`].
 
 mod archive;
 mod catalog;
 mod download;
 pub mod feed;
+mod history;
 mod inspect;
 mod layout;
 pub mod load;
@@ -17,18 +18,24 @@ mod pipe;
 mod restore;
 mod retention;
 mod save;
+mod snapshot_file;
 mod store;
+mod upload;
 
 pub use archive::{ArchiveEvent, Archiver, Monitor};
-pub use inspect::{ListedBackup, ListedWindow, Listing, Verification, fetch, list, verify};
+pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
 pub use restore::plan::Target;
 pub use restore::{RestoreOptions, RestoreSource, Selection, restore};
-pub use retention::{Retention, prune};
+pub use retention::{PruneOptions, Pruned, Retention, delete_history, prune};
 pub use save::{SaveOptions, save};
 pub use store::{Store, StoreConfig};
 
 /// Receives the name of the current stage, the work done in it, and its total.
 pub type Progress = std::sync::Arc<dyn Fn(&'static str, u64, u64) + Send + Sync>;
+
+fn silent() -> Progress {
+    std::sync::Arc::new(|_, _, _| ())
+}
 
 type Result<T, E = kvorum_core::transfer::TransferError> = std::result::Result<T, E>;
 

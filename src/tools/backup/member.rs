@@ -1,12 +1,14 @@
-//! Chooses the member to back up, and identifies its history.
+//! Chooses the member to back up, and reads its identity.
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kvorum_client::{Client, Code, Error, MemberState};
+use kvorum_client::{Agreement, Client, Code, Error, MemberState};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
+use kvorum_proto::kvorumpb;
 
 use crate::Result;
 use crate::feed::{self, Position};
+use crate::history::identify::Origin;
 use crate::layout::Timeline;
 
 /// A member that has applied every acknowledged write.
@@ -14,6 +16,9 @@ pub(crate) struct Member {
     pub client: Client,
     pub timeline: Timeline,
     pub position: Position,
+    pub origin: Origin,
+    /// The members' hashes differ, and no majority shows which is right.
+    has_diverged: bool,
 }
 
 impl Member {
@@ -30,21 +35,50 @@ impl Member {
         Err(first_error.unwrap_or_else(|| cluster_error(Error::NoEndpoint)))
     }
 
-    /// Reads the position and timeline of a client's only endpoint.
+    /// Reads the position and identity of a client's only endpoint.
     pub(crate) async fn probe(client: Client) -> Result<Member> {
         let position = feed::head(&client).await.map_err(cluster_error)?;
-        let response = client.http_get("/kvorum/state").await.map_err(cluster_error)?;
-        let epoch = match (response.code, serde_json::from_slice::<MemberState>(&response.body)) {
-            (200, Ok(state)) => state.position.epoch.to_string(),
-            // etcd has no epochs.
-            (404, _) => String::new(),
-            (code, _) => {
-                let message = format!("cannot read the cluster's epoch: /kvorum/state returned HTTP {code}");
-                return Err(Reason::ClusterUnavailable.error(message));
-            }
+        let state = read_state(&client).await?;
+        let history = state.as_ref().and_then(|state| state.history.clone()).unwrap_or_default();
+        let timeline = Timeline {
+            cluster_id: format!("{:x}", position.cluster_id),
+            epoch: state.as_ref().map(|state| state.position.epoch.to_string()).unwrap_or_default(),
+            incarnation: history.id,
         };
-        let timeline = Timeline { cluster_id: format!("{:x}", position.cluster_id), epoch };
-        Ok(Member { client, timeline, position })
+        let import = state.as_ref().and_then(|state| state.standby.as_ref());
+        let origin = Origin::of(import, history.since_revision);
+        let has_diverged = state
+            .and_then(|state| state.compared)
+            .is_some_and(|found| found.agreement == Agreement::NoMajority);
+        Ok(Member { client, timeline, position, origin, has_diverged })
+    }
+
+    /// Returns why the member's data may be wrong.
+    pub(crate) async fn find_corruption(&self) -> Result<Option<String>> {
+        // Status lists the alarms without a Raft proposal, which a full etcd could refuse.
+        let errors = self.client.status().await.map_err(cluster_error)?.errors;
+        Ok(if errors.iter().any(|error| error.contains("CORRUPT")) {
+            Some("the CORRUPT alarm was active".to_owned())
+        } else {
+            self.has_diverged.then(|| "the members held different data".to_owned())
+        })
+    }
+}
+
+/// Returns `None` for etcd.
+async fn read_state(client: &Client) -> Result<Option<MemberState>> {
+    let problem = match client.http_get("/kvorum/state").await {
+        Ok(response) => match (response.code, serde_json::from_slice(&response.body)) {
+            (200, Ok(state)) => return Ok(Some(state)),
+            (404, _) => return Ok(None),
+            (code, _) => format!("/kvorum/state returned HTTP {code}"),
+        },
+        Err(error) => error.to_string(),
+    };
+    // With --listen-client-http-urls the endpoint serves only gRPC. etcd has no standby service.
+    match client.call(&kvorumpb::StatusRequest {}).await {
+        Err(error) if error.code() == Some(Code::Unimplemented) => Ok(None),
+        _ => Err(Reason::ClusterUnavailable.error(format!("cannot read the cluster's epoch: {problem}"))),
     }
 }
 

@@ -1,27 +1,24 @@
-//! Streams a snapshot through zstd into a store, reads it back, and then writes its manifest.
+//! Saves a backup: uploads a snapshot, reads it back, checks it as a restore would, and then writes its manifest.
+//!
+//! The store is read before the cluster. So if a history in the store is ahead of the cluster, the cluster has gone
+//! back, and retention sees no backup that is newer than the one that it protects.
 
-use std::io::{self, Read};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use bytes::Bytes;
-use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use kvorum_client::Client;
-use kvorum_core::transfer::{BackupInfo, FailureReason as Reason};
-use object_store::MultipartUpload;
-use tokio::sync::mpsc;
+use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, SaveResult};
 
+use crate::catalog::{Backup, Catalog};
+use crate::history::identify::Source;
+use crate::history::{Histories, evidence, infer};
 use crate::layout::{self, Manifest};
-use crate::member::{Member, cluster_error};
-use crate::pipe::{Reader, pipe};
-use crate::{Progress, Result, Store, download};
-
-/// S3 allows 10,000 parts, so a compressed backup can have 78 GiB.
-const PART_BYTES: usize = 8 << 20;
-const CONCURRENT_PARTS: usize = 2;
-pub(crate) const COMPRESSION_LEVEL: i32 = 1;
-/// Cleanup must not delay the error of an unreachable store for long.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::member::Member;
+use crate::retention::{Pruning, Scope};
+use crate::snapshot_file::SnapshotFile;
+use crate::upload::{discard_snapshot, upload_snapshot};
+use crate::{Progress, Result, Retention, Store};
 
 #[derive(Clone, Debug, Default)]
 pub struct SaveOptions {
@@ -30,6 +27,10 @@ pub struct SaveOptions {
     pub schedule: Option<String>,
     /// Makes the save idempotent: an existing backup with the same name and ID is the result.
     pub request_id: Option<String>,
+    /// Verifies and returns the existing backup of this name, and takes none.
+    pub adopt: bool,
+    pub retention: Option<Retention>,
+    pub scratch_dir: PathBuf,
 }
 
 pub async fn save(
@@ -37,131 +38,188 @@ pub async fn save(
     store: &Store,
     options: SaveOptions,
     progress: &Progress,
-) -> Result<BackupInfo> {
-    let name = options.name.unwrap_or_else(layout::generate_name);
-    let path = Manifest::path(&name);
-    let mut manifest = Manifest {
-        snapshot: layout::generate_snapshot_file(options.schedule.as_deref()),
-        request_id: options.request_id.unwrap_or_else(layout::generate_name),
-        info: BackupInfo { name, schedule: options.schedule, ..Default::default() },
-        min_revision: 0,
+) -> Result<SaveResult> {
+    let name = options.name.clone().unwrap_or_else(layout::generate_name);
+    let request_id = options.request_id.clone().unwrap_or_else(layout::generate_name);
+    let save = Save { client, store, options, progress, name, request_id };
+    if save.options.adopt {
+        return save.adopt().await;
+    }
+    let mut catalog = match Catalog::load(store).await {
+        Ok(catalog) => catalog,
+        // The backup then names no history, and readers infer one.
+        Err(error) if error.reason == Reason::StoreAccessDenied => {
+            let backup = save.save_once(None).await?.info;
+            let prune_error = save.options.retention.map(|_| error);
+            return Ok(SaveResult { backup, prune_error, ..Default::default() });
+        }
+        Err(error) => return Err(error),
     };
-    let stored = match store.get(&path).await? {
-        Some(stored) => stored,
-        None => {
-            write_snapshot(client, store, &mut manifest, progress).await?;
-            let encoded = layout::encode(&manifest);
-            // After an error the manifest may exist, so the snapshot stays.
-            let stored = store.put_if_absent(&path, encoded.clone()).await?;
-            if stored != encoded {
-                discard_snapshot(store, &manifest).await;
+    let manifest = match save.save_once(Some(&catalog)).await {
+        Err(error) if error.reason == Reason::StoreFull && save.make_space(catalog.clone()).await => {
+            catalog = Catalog::load(store).await?;
+            save.save_once(Some(&catalog)).await?
+        }
+        result => result?,
+    };
+    Ok(save.finish(catalog, manifest).await)
+}
+
+struct Save<'a> {
+    client: &'a Client,
+    store: &'a Store,
+    options: SaveOptions,
+    progress: &'a Progress,
+    name: String,
+    request_id: String,
+}
+
+impl Save<'_> {
+    async fn adopt(&self) -> Result<SaveResult> {
+        let catalog = Catalog::load(self.store).await?;
+        let manifest = &catalog.backup(&self.name)?.manifest;
+        SnapshotFile::scan_backup(self.store, manifest, &[], &self.options.scratch_dir, self.progress)
+            .await?;
+        Ok(SaveResult { backup: manifest.info.clone(), adopted: true, ..Default::default() })
+    }
+
+    /// Returns the stored manifest of this request.
+    async fn save_once(&self, catalog: Option<&Catalog>) -> Result<Manifest> {
+        let (store, name, path) = (self.store, &self.name, Manifest::path(&self.name));
+        // Some stores deny a read of a missing object, so the listing decides if there is one.
+        let existing = match catalog.map(|catalog| catalog.backup(name)) {
+            Some(Ok(backup)) => Some(Ok(backup.manifest.clone())),
+            Some(Err(error)) if error.reason.is_transient() => return Err(error),
+            Some(Err(error)) => (error.reason != Reason::BackupNotFound).then_some(Err(error)),
+            None => store.get(&path).await?.map(|bytes| Manifest::decode(name, &bytes)),
+        };
+        let stored = match existing {
+            Some(stored) => stored,
+            None => self.write_backup(catalog).await.map(|bytes| Manifest::decode(name, &bytes))?,
+        };
+        stored.ok().filter(|stored| stored.request_id == self.request_id).ok_or_else(|| {
+            Reason::BackupExists
+                .error(format!("backup {name} already exists in {}; choose another name", store.url))
+        })
+    }
+
+    /// Returns the manifest that the store has afterwards, which is another if a concurrent save came first.
+    async fn write_backup(&self, catalog: Option<&Catalog>) -> Result<bytes::Bytes> {
+        let file = SnapshotFile::create(&self.options.scratch_dir)?;
+        let member = Member::choose(self.client).await?;
+        let mut manifest = self.new_manifest(&member).await?;
+        let source =
+            Source { timeline: &member.timeline, revision: member.position.revision, origin: &member.origin };
+        let samples = match catalog.filter(|_| manifest.info.suspect.is_none()) {
+            Some(catalog) => {
+                evidence::read_samples(self.store, catalog, &source, &self.options.scratch_dir).await?
             }
-            stored
+            None => BTreeMap::new(),
+        };
+        upload_snapshot(&member, self.store, &mut manifest, self.progress).await?;
+        let verify = async {
+            // The member computed the checksum in the snapshot, so this check covers every step since.
+            let file = file.read_back(self.store, &mut manifest, self.progress).await?;
+            let scan =
+                file.scan(&manifest.snapshot_path(), samples.values().flatten(), self.progress).await?;
+            check_caught_up(scan.revision, source.revision).map(|()| scan)
+        };
+        let scan = match verify.await {
+            Ok(scan) => scan,
+            Err(error) => {
+                discard_snapshot(self.store, &manifest).await;
+                return Err(error);
+            }
+        };
+        if let Some(catalog) = catalog {
+            (manifest.info.history, manifest.continues) =
+                source.identify(catalog, &Histories::of(catalog), &scan, &samples);
         }
-    };
-    match Manifest::decode(&manifest.info.name, &stored) {
-        Ok(stored) if stored.request_id == manifest.request_id => Ok(stored.info),
-        _ => Err(Reason::BackupExists.error(format!(
-            "backup {} already exists in {}; choose another name",
-            manifest.info.name, store.url
-        ))),
-    }
-}
-
-/// Uploads and verifies a snapshot, and fills in the manifest.
-async fn write_snapshot(
-    client: &Client,
-    store: &Store,
-    manifest: &mut Manifest,
-    progress: &Progress,
-) -> Result<()> {
-    let member = Member::choose(client).await?;
-    let path = manifest.snapshot_path();
-    // This comes first, so that a failing store costs the cluster no snapshot.
-    let mut upload = store.start_upload(&path).await?;
-    let transfer = async {
-        let snapshot = open_snapshot(member, manifest, progress.clone()).await?;
-        upload_compressed(snapshot, store, &path, upload.as_mut()).await
-    };
-    match transfer.await {
-        Ok(size) => manifest.info.size_bytes = size,
-        Err(error) => {
-            let _ = tokio::time::timeout(CLEANUP_TIMEOUT, upload.abort()).await;
-            return Err(error);
+        (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
+        manifest.samples = Some(scan.samples);
+        let encoded = layout::encode(&manifest);
+        let stored = self.store.put_if_absent(&Manifest::path(&self.name), encoded.clone()).await;
+        // After another error the manifest may exist, so the snapshot stays.
+        if stored.as_ref().map_or_else(|error| error.reason == Reason::StoreFull, |stored| *stored != encoded)
+        {
+            discard_snapshot(self.store, &manifest).await;
         }
+        stored
     }
-    // The member computed the checksum in the snapshot, so this check covers every step since.
-    let verified = download::read_snapshot(store, manifest, io::sink(), "Verifying", progress).await;
-    if verified.is_err() {
-        discard_snapshot(store, manifest).await;
+
+    async fn new_manifest(&self, member: &Member) -> Result<Manifest> {
+        let (timeline, schedule) = (member.timeline.clone(), self.options.schedule.clone());
+        let snapshot = layout::generate_snapshot_file(schedule.as_deref(), &timeline);
+        let info = BackupInfo {
+            name: self.name.clone(),
+            schedule,
+            cluster_id: timeline.cluster_id,
+            epoch: timeline.epoch,
+            suspect: member.find_corruption().await?,
+            ..Default::default()
+        };
+        let request_id = self.request_id.clone();
+        Ok(Manifest { info, snapshot, request_id, incarnation: timeline.incarnation, ..Default::default() })
     }
-    (_, manifest.info.snapshot_bytes, manifest.info.sha256) = verified?;
-    Ok(())
-}
 
-async fn discard_snapshot(store: &Store, manifest: &Manifest) {
-    let _ = tokio::time::timeout(CLEANUP_TIMEOUT, store.delete([manifest.snapshot_path()])).await;
-}
-
-/// Starts a snapshot and records its position in the manifest.
-async fn open_snapshot(
-    member: Member,
-    manifest: &mut Manifest,
-    progress: Progress,
-) -> Result<impl Stream<Item = Result<Bytes>> + use<>> {
-    let mut responses = member.client.snapshot().await.map_err(cluster_error)?;
-    let first = responses.next().await.transpose().map_err(cluster_error)?.unwrap_or_default();
-    let after = Member::probe(member.client).await?;
-    if after.timeline != member.timeline {
-        return Err(
-            Reason::ClusterUnavailable.error("the cluster's ID or epoch changed during the backup; retry")
-        );
+    /// Applies the retention before the backup. Returns whether another attempt makes sense.
+    async fn make_space(&self, catalog: Catalog) -> bool {
+        let Some(retention) = &self.options.retention else { return false };
+        let Ok(member) = Member::choose(self.client).await else { return false };
+        let source =
+            Source { timeline: &member.timeline, revision: member.position.revision, origin: &member.origin };
+        let histories = Histories::of(&catalog);
+        let own = histories.iter().filter(|history| source.may_own(history)).map(|history| history.summary());
+        let Some(own) = own.max_by_key(|summary| summary.revision) else { return false };
+        let scope = Scope { history: &own.id, saved: None };
+        member.find_corruption().await == Ok(None)
+            && self.pruning(retention).run(catalog, scope).await.is_ok()
     }
-    let revision = first.header.as_ref().map(|header| header.revision).filter(|revision| *revision > 0);
-    manifest.min_revision = revision.unwrap_or(member.position.revision);
-    manifest.info.revision = revision.unwrap_or(after.position.revision);
-    manifest.info.time = Timestamp::now();
-    manifest.info.cluster_id = after.timeline.cluster_id;
-    manifest.info.epoch = after.timeline.epoch;
 
-    let total = first.remaining_bytes;
-    let rest = stream::unfold(responses, async |mut responses| Some((responses.next().await?, responses)));
-    Ok(stream::iter([Ok(first)]).chain(rest).map_err(cluster_error).map_ok(move |response| {
-        progress("Uploading", total.saturating_sub(response.remaining_bytes), total);
-        response.blob
-    }))
-}
-
-/// Returns the compressed size. At most four parts are in memory.
-async fn upload_compressed(
-    snapshot: impl Stream<Item = Result<Bytes>>,
-    store: &Store,
-    path: &str,
-    upload: &mut dyn MultipartUpload,
-) -> Result<u64> {
-    let failed = |error| store.error("write", path, &error);
-    let (sender, mut parts) = mpsc::channel(1);
-    let compression = pipe(snapshot, move |input| {
-        compress(input, &sender)
-            .map_err(|error| Reason::LocalIoError.error(format!("cannot compress: {error}")))
-    });
-    let uploads = stream::poll_fn(|context| parts.poll_recv(context))
-        .map(|part| upload.put_part(part.into()))
-        .buffer_unordered(CONCURRENT_PARTS)
-        .map_err(failed);
-    let (size, ()) = tokio::try_join!(compression, uploads.try_collect::<()>())?;
-    upload.complete().await.map_err(failed)?;
-    Ok(size)
-}
-
-fn compress(input: Reader, parts: &mpsc::Sender<Vec<u8>>) -> io::Result<u64> {
-    let mut encoder = zstd::stream::read::Encoder::with_buffer(input, COMPRESSION_LEVEL)?;
-    let mut size = 0;
-    loop {
-        let mut part = Vec::with_capacity(PART_BYTES);
-        size += encoder.by_ref().take(PART_BYTES as u64).read_to_end(&mut part)? as u64;
-        if part.is_empty() || parts.blocking_send(part).is_err() {
-            return Ok(size);
+    async fn finish(&self, mut catalog: Catalog, manifest: Manifest) -> SaveResult {
+        let backup = manifest.info.clone();
+        if catalog.backup(&backup.name).is_err() {
+            catalog.backups.push(Backup { manifest, intact: true, modified: Timestamp::now() });
         }
+        let unrelated = Some(Histories::of(&catalog).unrelated_to(&backup.history));
+        let (mut pruned, mut prune_error) = (None, None);
+        match self.options.retention.as_ref().filter(|_| backup.suspect.is_none()) {
+            Some(retention) => {
+                let scope = Scope { history: &backup.history, saved: Some(&backup.name) };
+                match self.pruning(retention).run(catalog, scope).await {
+                    Ok(outcome) => pruned = Some(outcome.result),
+                    Err(error) => prune_error = Some(error),
+                }
+            }
+            // Until something is deleted, the same histories are inferred again.
+            None => drop(infer::persist(self.store, &catalog).await),
+        }
+        SaveResult { backup, pruned, prune_error, unrelated, adopted: false }
+    }
+
+    fn pruning<'a>(&'a self, retention: &'a Retention) -> Pruning<'a> {
+        Pruning { store: self.store, retention, scratch: &self.options.scratch_dir, dry_run: false }
+    }
+}
+
+/// Behind a load balancer, the snapshot can come from another member than the linearizable read.
+fn check_caught_up(snapshot_revision: i64, cluster_revision: i64) -> Result<()> {
+    if snapshot_revision >= cluster_revision {
+        return Ok(());
+    }
+    Err(Reason::ClusterUnavailable.error(format!(
+        "the member sent a snapshot of revision {snapshot_revision}, but the cluster is at {cluster_revision}; retry \
+         when it has caught up"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_from_a_member_that_is_behind_is_refused() {
+        assert_eq!(check_caught_up(1, 900).unwrap_err().reason, Reason::ClusterUnavailable);
+        assert_eq!((check_caught_up(900, 900), check_caught_up(901, 900)), (Ok(()), Ok(())));
     }
 }

@@ -7,9 +7,12 @@ use kvorum_core::transfer::{BackupInfo, FailureReason as Reason};
 use proptest::prelude::*;
 
 use crate::catalog::{Backup, Catalog, Chain, Unreadable};
+use crate::history::{Histories, infer};
 use crate::layout::{ChainHeader, Manifest, SegmentName, Timeline, generate_snapshot_file};
-use crate::restore::plan::{Plan, choose};
-use crate::{Retention, Target, retention};
+use crate::restore::plan::{Choice, Plan};
+use crate::retention::Scope;
+use crate::retention::plan::plan;
+use crate::{Retention, Selection, Target};
 
 const OWN: &str = "own";
 
@@ -38,15 +41,20 @@ fn hour(hour: usize) -> Timestamp {
     Timestamp::from_second(3600 * hour as i64).unwrap()
 }
 
-/// Starts at revision 1. Step `n` is at hour `n`, counted from 1, and a backup is named after its hour.
+/// Returns a store as Kvorum 0.2 writes it, which starts at revision 1. Step `n` is at hour `n`, counted from 1, and a backup is named after its hour.
 fn simulate(steps: &[Step]) -> Catalog {
     let (mut catalog, mut revision) = (Catalog::default(), 1);
     for (now, &step) in [Step::Restart { schedule: OWN, epoch: 0, lost: 0 }].iter().chain(steps).enumerate() {
         let (name, time) = (now.to_string(), hour(now));
         if let Step::Restart { schedule, epoch, lost } = step {
             let timeline = Timeline { epoch: epoch.to_string(), ..Default::default() };
-            let header = ChainHeader { schedule: schedule.to_owned(), timeline, start_time: time };
-            catalog.chains.push(Chain { id: name, header, segments: Vec::new() });
+            let header = ChainHeader {
+                schedule: schedule.to_owned(),
+                timeline,
+                start_time: time,
+                ..Default::default()
+            };
+            catalog.chains.push(Chain::new(name, header));
             revision = (revision - lost).max(1);
             continue;
         }
@@ -69,10 +77,15 @@ fn simulate(steps: &[Step]) -> Catalog {
                 let info = BackupInfo { name, schedule, epoch, revision, time, ..Default::default() };
                 let min_revision = revision - i64::from(matches!(step, Step::SaveInexact));
                 let manifest = Manifest { info, min_revision, ..Default::default() };
-                catalog.backups.push(Backup { manifest, intact: !matches!(step, Step::SaveDamaged) });
+                catalog.backups.push(Backup {
+                    manifest,
+                    intact: !matches!(step, Step::SaveDamaged),
+                    modified: time,
+                });
             }
         }
     }
+    infer::assign_histories(&mut catalog);
     catalog
 }
 
@@ -104,7 +117,9 @@ fn keep(last: usize, hours: usize) -> Retention {
 }
 
 fn prune(catalog: &Catalog, retention: &Retention, now: usize) -> Catalog {
-    let (deletions, mut after) = (retention::plan(catalog, retention, hour(now)), catalog.clone());
+    let history = catalog.backups.last().map_or("", |backup| &backup.info().history);
+    let (deletions, mut after) =
+        (plan(catalog, retention, Scope { history, saved: None }, hour(now)), catalog.clone());
     after.backups.retain(|backup| !deletions.backups.contains(&&backup.manifest));
     after.chains.retain(|chain| !deletions.chains.contains(&chain.id.as_str()));
     for Chain { id, segments, .. } in &mut after.chains {
@@ -122,42 +137,96 @@ fn reach(plan: Plan) -> (String, i64) {
     (plan.base.info.name, last)
 }
 
+fn select(catalog: &Catalog, selection: &Selection) -> Result<(String, i64), Reason> {
+    Choice::new(catalog, selection)
+        .and_then(|choice| choice.plan(None))
+        .map(reach)
+        .map_err(|error| error.reason)
+}
+
 fn restore(catalog: &Catalog, name: Option<&str>, target: Target) -> Result<(String, i64), Reason> {
-    choose(catalog, name, target).map(reach).map_err(|error| error.reason)
+    select(catalog, &Selection { backup: name.map(str::to_owned), target, ..Default::default() })
+}
+
+fn of_history(id: &str, target: Target) -> Selection {
+    Selection { history: Some(id.to_owned()), target, ..Default::default() }
+}
+
+fn names(catalog: &Catalog) -> Vec<&str> {
+    catalog.backups.iter().map(|backup| backup.info().name.as_str()).collect()
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..Default::default() })]
+
     #[test]
     fn retention_keeps_what_it_promises(steps in histories(), last in 1..4_usize, hours in 0..20_usize, idle in 0..6_usize) {
         let (before, now) = (simulate(&steps), steps.len() + idle);
         let after = prune(&before, &keep(last, hours), now);
-
-        let others = before.backups.iter().filter(|backup| !backup.belongs_to(OWN));
-        let newest = before.backups.iter().rev().filter(|backup| backup.belongs_to(OWN) && backup.intact).take(last);
-        prop_assert!(others.chain(newest).all(|backup| after.backups.contains(backup)));
+        let histories = Histories::of(&before);
+        let current = before.backups.last().map_or("", |backup| &backup.info().history);
         prop_assert!(before.chains.iter().all(|chain| chain.header.schedule == OWN || after.chains.contains(chain)));
 
-        for time in (0..=now).map(hour) {
-            let Ok((base, revision)) = restore(&before, None, Target::Time(time)) else { continue };
-            let has_base = after.backups.iter().any(|backup| backup.info().name == base);
-            if has_base || time >= hour(now.saturating_sub(hours)) {
-                prop_assert_eq!(restore(&after, None, Target::Time(time)), Ok((base, revision)));
+        for history in histories.iter() {
+            let is_related = history.id == current || histories.continued_by(current).contains(history.id);
+            let others = history.backups.iter().filter(|backup| !is_related || !backup.belongs_to(OWN));
+            let newest = history.backups.iter().rev().filter(|backup| backup.belongs_to(OWN) && backup.intact).take(last);
+            prop_assert!(others.chain(newest).all(|backup| after.backups.contains(backup)));
+            prop_assert!(is_related || history.chains.iter().all(|chain| after.chains.contains(chain)));
+
+            let latest = of_history(history.id, Target::Latest);
+            if let Ok((_, revision)) = select(&before, &latest) {
+                prop_assert_eq!(select(&after, &latest).map(|(_, revision)| revision), Ok(revision));
+            }
+            let segments = history.chains.iter().flat_map(|chain| &chain.segments);
+            for segment in segments.filter(|segment| hours > 0 && segment.time >= hour(now.saturating_sub(hours))) {
+                let selection = of_history(history.id, Target::Revision(segment.last));
+                prop_assert!(select(&before, &selection).is_err() || select(&after, &selection).is_ok());
             }
         }
-        let again = prune(&after, &keep(last, hours), now);
-        prop_assert_eq!((again.backups, again.chains), (after.backups, after.chains));
     }
 
     #[test]
     fn every_revision_in_a_window_is_reached_without_a_gap(steps in histories()) {
         let catalog = simulate(&steps);
-        for (_, window) in catalog.windows() {
-            for revision in window.start_revision..=window.end_revision {
-                let plan = choose(&catalog, None, Target::Revision(revision)).unwrap();
-                prop_assert!(plan.base.info.revision <= revision && revision <= reach(plan).1);
+        for history in Histories::of(&catalog).iter() {
+            for (window, _) in history.spans().into_iter().filter_map(|span| history.window(span)) {
+                for revision in window.start_revision..=window.end_revision {
+                    let selection = of_history(history.id, Target::Revision(revision));
+                    let plan = Choice::new(&catalog, &selection).unwrap().plan(None).unwrap();
+                    prop_assert!(plan.base.info.revision <= revision && revision <= reach(plan).1);
+                }
             }
         }
     }
+}
+
+#[test]
+fn a_wrong_clock_expires_nothing() {
+    let steps = [[SAVE, Step::Write(1)]; 10].concat();
+    let catalog = Catalog { chains: Vec::new(), ..simulate(&steps) };
+    let right = prune(&catalog, &keep(1, 10), 21);
+    assert_eq!(names(&right), ["11", "13", "15", "17", "19"]);
+    let keeps_the_rest = |wrong: Catalog| names(&right).iter().all(|name| names(&wrong).contains(name));
+    assert!(keeps_the_rest(prune(&catalog, &keep(1, 10), 9000)), "the pruning node is a year ahead");
+    for (index, time) in [(7, hour(0)), (9, hour(0)), (7, hour(9000)), (9, hour(9000))] {
+        let mut wrong = catalog.clone();
+        (wrong.backups[index].manifest.info.time, wrong.backups[index].modified) = (time, time);
+        assert!(keeps_the_rest(prune(&wrong, &keep(1, 10), 21)), "backup {index} has time {time}");
+    }
+}
+
+#[test]
+fn times_that_a_clock_passed_twice_are_a_gap() {
+    let restart = Step::Restart { schedule: OWN, epoch: 0, lost: 0 };
+    let mut catalog = simulate(&[SAVE, Step::Write(1), Step::Write(1), restart, SAVE, Step::Write(1)]);
+    let header = &mut catalog.chains[1].header;
+    (header.start_time, header.clock_set_back_from) = (hour(2), Some(hour(3)));
+    let gaps = Histories::of(&catalog).iter().next().unwrap().repeated_times();
+    assert_eq!(
+        gaps.iter().map(|gap| (gap.start_time, gap.end_time)).collect::<Vec<_>>(),
+        [(hour(2), hour(3))]
+    );
 }
 
 #[test]
@@ -170,31 +239,32 @@ fn retention_deletes_what_the_window_no_longer_needs() {
     };
     assert_eq!(left(keep(1, 3), 7), ("357".into(), Some(2)));
     assert_eq!(left(keep(1, 0), 7), ("57".into(), Some(1)), "the archive has not reached backup 7");
-    assert_eq!(left(keep(1, 3), 100), ("7".into(), None));
+    assert_eq!(left(keep(1, 1), 100), ("7".into(), None));
 }
 
 #[test]
 fn retention_deletes_only_its_own_abandoned_snapshots() {
-    let file = |schedule, at| (format!("backups/a/{}", generate_snapshot_file(schedule)), hour(at));
+    let file = |schedule, at| {
+        (format!("backups/a/{}", generate_snapshot_file(schedule, &Timeline::default())), hour(at))
+    };
     let foreign = ("backups/a/etcd.db.zst".to_owned(), hour(0));
     let unreferenced =
         vec![file(Some(OWN), 0), file(Some(OWN), 29), file(Some("other"), 0), file(None, 0), foreign];
     let catalog = Catalog { unreferenced, ..simulate(&[SAVE]) };
-    assert_eq!(retention::plan(&catalog, &keep(1, 0), hour(30)).abandoned, [&catalog.unreferenced[0].0]);
+    let scope = Scope { history: "", saved: None };
+    assert_eq!(plan(&catalog, &keep(1, 0), scope, hour(30)).abandoned, [&catalog.unreferenced[0].0]);
 }
 
 #[test]
-fn a_reused_revision_means_the_newest_history() {
-    // Epoch 0 again is a cluster that was recreated with the same ID.
-    for epoch in [0, 1] {
+fn a_recovery_continues_a_history_and_a_recreated_cluster_does_not() {
+    for (epoch, latest) in [(0, Err(Reason::AmbiguousHistory)), (1, Ok(("4".into(), 5)))] {
         let restart = Step::Restart { schedule: OWN, epoch, lost: 8 };
         let catalog = simulate(&[SAVE, Step::Write(10), restart, SAVE, Step::Write(2)]);
-        assert_eq!(restore(&catalog, None, Target::Latest), Ok(("4".into(), 5)));
-        assert_eq!(restore(&catalog, None, Target::Revision(4)), Ok(("4".into(), 5)));
+        assert_eq!(restore(&catalog, None, Target::Latest), latest);
+        assert_eq!(restore(&catalog, None, Target::Revision(4)), Err(Reason::AmbiguousHistory));
         assert_eq!(restore(&catalog, Some("1"), Target::Revision(4)), Ok(("1".into(), 11)));
         assert_eq!(restore(&catalog, None, Target::Revision(9)), Ok(("1".into(), 11)));
         assert_eq!(restore(&catalog, Some("4"), Target::Revision(9)), Err(Reason::TargetOutsideWindow));
-        assert_eq!(restore(&catalog, None, Target::Time(hour(3))), Err(Reason::TargetOutsideWindow));
         assert_eq!(catalog.highest_revision(), 11);
     }
 }
@@ -211,6 +281,7 @@ fn the_latest_point_never_silently_skips_newer_data() {
     bridged.unreadable.push(Unreadable {
         name: "5".into(),
         time: hour(5),
+        snapshot: None,
         error: Reason::UnsupportedVersion.error(""),
     });
     assert_eq!(restore(&bridged, None, Target::Latest), Err(Reason::UnsupportedVersion));

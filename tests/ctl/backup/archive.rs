@@ -1,11 +1,14 @@
 //! Continuous archiving and point-in-time recovery.
 
 use std::fs;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use kvorum::proto::etcdserverpb as pb;
-use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_core::transfer::{FailureReason as Reason, Gap};
+use rustix::process::Signal;
 
-use super::fixture::{Store, all_keys, compact, keys, put, source, standby, start};
+use super::fixture::{Store, all_keys, compact, keys, prepare, put, recreate, source, standby, start};
 use super::{BUMP, LIMIT};
 use crate::common::bench::{Turn, our_story};
 use crate::common::cluster::{Cluster, Plan};
@@ -93,9 +96,7 @@ fn a_chain_ends_only_if_the_history_breaks() {
         archiver.stop().await;
 
         // The recreated cluster has the same ID, epoch and revisions, but other data.
-        source.kill();
-        source.wipe();
-        source = start(source).await;
+        source = recreate(source).await;
         while put(&source, "b", 8).await <= missed {}
         let archiver = store.archive("100ms");
         assert_eq!(archiver.reach(missed).await.1.start_revision, missed + 1);
@@ -116,8 +117,104 @@ fn a_chain_ends_only_if_the_history_breaks() {
         let listing = store.ok("list").await;
         assert_eq!(listing["windows"].as_array().unwrap().len(), 4, "{listing:#}");
         assert_ne!(listing["backups"][2]["epoch"], listing["backups"][3]["epoch"]);
+        store.fails("verify", Reason::AmbiguousHistory).await;
+        let line = format!("delete-history {}", listing["backups"][0]["history"].as_str().unwrap());
+        store.ok(&line).await;
         assert_eq!(keys(&store.restore("restore").await.0, 0).await, keys(&source, 0).await);
     });
+}
+
+#[test]
+fn a_time_in_an_outage_is_refused_unless_another_archiver_covered_it() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let stalled = store.archive("100ms");
+        stalled.reach(1).await;
+        let before = put(&source, "a", 8).await;
+        stalled.reach(before).await;
+        stalled.signal(Signal::STOP);
+        put(&source, "a", 8).await;
+        let in_gap = Timestamp::now();
+        tokio::time::sleep(Duration::from_millis(1200)).await;
+        let after = put(&source, "a", 8).await;
+
+        let replacement = store.archive("100ms");
+        replacement.reach(after).await;
+        let covered = put(&source, "a", 8).await;
+        replacement.reach(covered).await;
+        let in_stall = Timestamp::now();
+        replacement.reach(covered).await;
+        let last = put(&source, "a", 8).await;
+        replacement.reach(last).await;
+        stalled.signal(Signal::CONT);
+        stalled.reach(last).await;
+
+        assert_eq!(store.ok(&format!("verify --to-time={in_stall}")).await["revision"], covered);
+        let message = store.fails(&format!("verify --to-time={in_gap}"), Reason::TargetInGap).await;
+        assert!(message.contains(&format!("at revision {before} at")), "{message}");
+        let is_shown = |gaps: &[Gap]| {
+            let has = |time| gaps.iter().any(|gap| gap.start_time < time && time < gap.end_time);
+            has(in_gap) && !has(in_stall)
+        };
+        stalled.wait("the gap", |status| is_shown(&status.gaps)).await;
+        let listed = store.ok("list").await["windows"][0]["gaps"].take();
+        assert!(is_shown(&serde_json::from_value::<Vec<Gap>>(listed).unwrap()));
+
+        // The objects that list the gaps are not what protects a restore.
+        let chain = store.files("archive").remove(0);
+        let markers = store.files(chain.to_str().unwrap()).into_iter();
+        markers
+            .filter(|file| file.extension().unwrap() == "gap")
+            .for_each(|file| fs::remove_file(file).unwrap());
+        store.fails(&format!("verify --to-time={in_gap}"), Reason::TargetInGap).await;
+    });
+}
+
+#[test]
+fn a_chain_without_its_header_or_base_is_not_passed_over() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        store.ok("save --name=manual").await;
+        let archiver = store.archive("100ms");
+        archiver.reach(1).await;
+        let (chain, _) = archiver.reach(put(&source, "a", 8).await).await;
+        archiver.stop().await;
+
+        let path = store.path(&format!("archive/{chain}/chain.json"));
+        let header = fs::read(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        assert!(store.fails("verify", Reason::BackupCorrupt).await.contains("chain.json is missing"));
+        assert!(store.text("list").await.contains("chain.json is missing"));
+        fs::write(path, header).unwrap();
+        assert_eq!(store.ok("verify").await["revision"], 2);
+        fs::remove_dir_all(store.files("backups").remove(0)).unwrap();
+        assert!(store.fails("verify", Reason::BackupCorrupt).await.contains("no base backup"));
+    });
+}
+
+#[test]
+fn an_idle_archiver_does_not_join_two_clusters_with_one_id() {
+    for server in [crate::common::tools::server(), crate::common::tools::etcd()] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let source = start(prepare(bench, &server)).await;
+            let store = Store::directory(bench).at(&source);
+            put(&source, "old", 8).await;
+            let archiver = store.archive("100ms");
+            let (first, _) = archiver.reach(2).await;
+            archiver.signal(Signal::STOP);
+            let source = recreate(source).await;
+            while put(&source, "new", 8).await < 5 {}
+            archiver.signal(Signal::CONT);
+            assert_ne!(archiver.reach(5).await.0, first);
+            let status = archiver.wait("the warning", |status| status.unrelated.is_some()).await;
+            assert_eq!(status.unrelated.unwrap().listed[0].revision, 2);
+            store.fails("verify", Reason::AmbiguousHistory).await;
+            let (target, _) = store.restore(&format!("restore --history={}", status.history)).await;
+            assert_eq!(keys(&target, 0).await, keys(&source, 0).await);
+        });
+    }
 }
 
 #[test]

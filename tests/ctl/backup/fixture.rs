@@ -44,6 +44,16 @@ impl<'a> Store<'a> {
         self.bench.folder().join("my store/db").join(path)
     }
 
+    /// Changes a backup as if the clocks of its Pod and of the store had been ahead, or behind.
+    pub(super) fn shift_clock(&self, name: &str, offset: jiff::SignedDuration) {
+        let path = self.path(&format!("backups/{name}/manifest.json"));
+        let mut manifest: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        let time = manifest["time"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap() + offset;
+        manifest["time"] = time.to_string().into();
+        std::fs::write(&path, manifest.to_string()).unwrap();
+        std::fs::File::open(path).unwrap().set_modified(time.into()).unwrap();
+    }
+
     pub(super) fn with_flag(&self, flag: impl Into<String>) -> Self {
         Self { flags: [self.flags.clone(), vec![flag.into()]].concat(), ..self.clone() }
     }
@@ -57,7 +67,7 @@ impl<'a> Store<'a> {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+        let mut command = Command::new(kvorumctl());
         command
             .arg("backup")
             .args(&self.flags)
@@ -121,6 +131,11 @@ impl<'a> Store<'a> {
     }
 }
 
+/// `KVORUM_TEST_CTL` names another release's program, to see whether a test detects its faults.
+fn kvorumctl() -> PathBuf {
+    std::env::var_os("KVORUM_TEST_CTL").map_or_else(|| env!("CARGO_BIN_EXE_kvorumctl").into(), PathBuf::from)
+}
+
 pub(super) struct Archiver {
     process: Child,
     address: Address,
@@ -153,8 +168,12 @@ impl Archiver {
         words.nth(1).unwrap().parse::<u64>().unwrap() / 1024
     }
 
+    pub(super) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_raw(self.process.id().unwrap() as i32).unwrap(), signal).unwrap();
+    }
+
     pub(super) async fn stop(mut self) {
-        kill_process(Pid::from_raw(self.process.id().unwrap() as i32).unwrap(), Signal::TERM).unwrap();
+        self.signal(Signal::TERM);
         assert!(self.process.wait().await.unwrap().success());
     }
 }
@@ -176,6 +195,13 @@ pub(super) async fn source(bench: &Bench) -> Member {
     let member = start(prepare(bench, &bench.server)).await;
     member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
     member
+}
+
+/// Replaces a cluster with an empty one that has the same flags, and so the same ID.
+pub(super) async fn recreate(mut member: Member) -> Member {
+    member.kill();
+    member.wipe();
+    start(member).await
 }
 
 pub(super) async fn standby(bench: &Bench) -> Member {

@@ -2,11 +2,15 @@
 
 mod archive;
 mod fixture;
+mod golden;
+mod histories;
+mod model;
 mod object_stores;
 
 use std::fs;
 use std::time::Duration;
 
+use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
 
 use crate::common::bench::{Turn, our_story};
@@ -92,6 +96,116 @@ fn etcd_snapshots_restore_with_their_users() {
         assert_eq!(store.at(&target).ok("restore").await["alreadyRestored"], true);
         assert!(target.client().range(&all_keys(0)).await.is_err());
         assert_eq!(etcdctl(&target.client_url, "--user=root:pw get a --keys-only").await.trim(), "a");
+    });
+}
+
+#[test]
+fn a_snapshot_with_a_valid_checksum_that_cannot_be_restored_is_not_verified() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let etcd = start(prepare(bench, &etcd())).await;
+        let store = Store::directory(bench).at(&etcd);
+        for index in 0..8 {
+            put(&etcd, &format!("key{index}"), 3000).await;
+        }
+        store.ok("save --schedule=s --name=good").await;
+        etcd.client().defragment().await.unwrap();
+        let path = etcd.data_dir.join("member/snap/db");
+        let offset = fs::read(&path).unwrap().windows(4).position(|bytes| bytes == b"key1").unwrap() as u64;
+        let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+        std::os::unix::fs::FileExt::write_all_at(&file, &[0; 4096], offset / 4096 * 4096).unwrap();
+        store.fails("save --schedule=s --keep-last=1", Reason::BackupCorrupt).await;
+        assert_eq!(store.names().await, ["good"]);
+    });
+}
+
+#[test]
+fn a_backup_under_the_corrupt_alarm_is_suspect_and_displaces_nothing() {
+    for server in [crate::common::tools::server(), etcd()] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let source = start(prepare(bench, &server)).await;
+            let store = Store::directory(bench).at(&source);
+            put(&source, "a", 10).await;
+            store.ok("save --schedule=s --name=good").await;
+            let (action, alarm) =
+                (pb::alarm_request::AlarmAction::Activate.into(), pb::AlarmType::Corrupt.into());
+            source
+                .client()
+                .call(&pb::AlarmRequest { action, member_id: source.id().await.0, alarm })
+                .await
+                .unwrap();
+            let saved = store.ok("save --schedule=s --name=suspect --keep-last=1").await;
+            assert!(saved["backup"]["suspect"].as_str().unwrap().contains("CORRUPT"));
+            store.ok("prune --schedule=s --keep-last=1").await;
+            assert_eq!(store.names().await, ["good", "suspect"]);
+            store.fails("verify", Reason::BackupSuspect).await;
+            assert!(store.text("verify suspect").await.contains("may hold wrong data"));
+        });
+    }
+}
+
+#[test]
+fn etcd_with_a_separate_http_port_is_backed_up() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut etcd, http) = (prepare(bench, &etcd()), crate::common::address::Address::claim());
+        etcd.flags.push(format!("--listen-client-http-urls={}", http.client_url()));
+        etcd.start();
+        let revision = put(&etcd, "a", 10).await;
+        assert_eq!(Store::directory(bench).at(&etcd).ok("save").await["backup"]["revision"], revision);
+    });
+}
+
+#[test]
+fn an_existing_backup_is_adopted_without_its_cluster() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let saved = store.ok("save --schedule=s --name=first --id=1").await;
+        store.ok("save --schedule=s --name=second").await;
+        source.kill();
+        let adopted = store.ok("save --schedule=s --name=first --id=2 --adopt --keep-last=1").await;
+        assert_eq!((&adopted["backup"], &adopted["adopted"]), (&saved["backup"], &true.into()));
+        store.fails("save --name=third --adopt", Reason::BackupNotFound).await;
+        assert_eq!(store.names().await, ["first", "second"]);
+    });
+}
+
+#[test]
+fn retention_verifies_the_backup_that_it_leaves() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        for name in ["old", "good", "rotten"] {
+            put(&source, name, 10_000).await;
+            store.ok(&format!("save --schedule=s --name={name}")).await;
+        }
+        let snapshot = store.files("backups/rotten").remove(0);
+        let mut bytes = fs::read(&snapshot).unwrap();
+        bytes[5000] ^= 1;
+        fs::write(snapshot, bytes).unwrap();
+        store.ok("prune --schedule=s --keep-last=1").await;
+        assert_eq!(store.names().await, ["good", "rotten"]);
+    });
+}
+
+#[test]
+fn one_unreadable_old_manifest_blocks_no_other_backup() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        store.ok("save --schedule=s --name=old").await;
+        let snapshot = fs::File::open(store.files("backups/old").remove(0)).unwrap();
+        snapshot.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
+        fs::write(store.path("backups/old/manifest.json"), "{").unwrap();
+        let revision = put(&source, "a", 10).await;
+        store.ok("save --schedule=s --name=new --keep-last=1").await;
+        assert_eq!(store.ok("verify").await["revision"], revision);
+        assert_eq!(store.ok("list").await["warnings"].as_array().unwrap().len(), 1);
+
+        // Its file name still shows that it is from another cluster than the newest backup.
+        let source = fixture::recreate(source).await;
+        fs::remove_dir_all(store.path("backups/new")).unwrap();
+        store.at(&source).ok("save --schedule=s --name=empty").await;
+        assert!(store.fails("verify", Reason::BackupCorrupt).await.contains("another cluster"));
     });
 }
 

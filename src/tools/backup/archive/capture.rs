@@ -1,22 +1,24 @@
 //! Collects a cluster's revisions into segments, for as long as its history continues the chain.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
-use jiff::Timestamp;
+use futures::{Stream, StreamExt, stream};
+use jiff::{SignedDuration, Timestamp};
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use prost::Message;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::segment::{self, Record, Segment};
+use super::heads::Heads;
+use super::segment::{self, Record, Segment, TIME_RESOLUTION};
 use super::status::Activity;
 use super::upload::Queue;
 use super::{Archiver, RETRY_DELAY};
-use crate::feed::{Change, Feed, FeedError, Position, Update};
+use crate::feed::{self, Change, Feed, FeedError, Position, Update};
 use crate::layout::{SegmentName, Timeline};
 use crate::member::{Member, access_denied};
 
@@ -24,54 +26,89 @@ use crate::member::{Member, access_denied};
 const SEGMENT_BYTES: usize = 4 << 20;
 const CONCURRENT_LEASE_READS: usize = 32;
 const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often the cluster's revision is read. It must be well below [`TIME_RESOLUTION`].
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// Heartbeats slow down to this while the cluster is idle, because a versioned bucket keeps each of them.
+const HEARTBEAT_INTERVAL_MAX: SignedDuration = SignedDuration::from_secs(30);
+const IDLE_TIME_PER_HEARTBEAT: u32 = 10;
 
 /// The end of a chain.
 pub(super) struct Tip {
     pub revision: i64,
     pub time: Timestamp,
     pub digest: Vec<u8>,
+    /// The cluster had acknowledged no later revision at this time.
+    pub complete_until: Timestamp,
+}
+
+/// Why a chain cannot continue.
+pub(super) struct ChainEnd {
+    pub cause: String,
+    pub clock_set_back_from: Option<Timestamp>,
+}
+
+impl From<String> for ChainEnd {
+    fn from(cause: String) -> Self {
+        Self { cause, clock_set_back_from: None }
+    }
 }
 
 enum Disconnect {
     Retry(TransferError),
-    ChainEnded(String),
+    ChainEnded(ChainEnd),
 }
 
 impl From<FeedError> for Disconnect {
     fn from(error: FeedError) -> Self {
         match error {
             FeedError::Denied(cause) => Disconnect::Retry(access_denied(cause)),
-            _ => Disconnect::ChainEnded(error.to_string()),
+            _ => Disconnect::ChainEnded(error.to_string().into()),
         }
     }
 }
 
 pub(super) struct Capture<'a> {
     archiver: &'a Archiver,
-    timeline: &'a Timeline,
+    timeline: Timeline,
     queue: Queue,
     /// The segment that is being filled, its name so far, and its size in memory.
     segment: Segment,
     name: SegmentName,
     bytes: usize,
     sealed_at: Timestamp,
+    heads: Heads,
+    last_change: Instant,
 }
 
 impl<'a> Capture<'a> {
-    pub(super) fn new(archiver: &'a Archiver, timeline: &'a Timeline, tip: Tip, queue: Queue) -> Self {
-        let name = SegmentName { after: tip.revision, last: tip.revision, time: tip.time };
-        let segment = Segment { last_digest: tip.digest, ..Default::default() };
-        Self { archiver, timeline, queue, segment, name, bytes: 0, sealed_at: tip.time }
+    pub(super) fn new(archiver: &'a Archiver, timeline: Timeline, tip: Tip, queue: Queue) -> Self {
+        Self {
+            archiver,
+            timeline,
+            queue,
+            segment: Segment {
+                previous_digest: tip.digest.clone(),
+                last_digest: tip.digest,
+                ..Default::default()
+            },
+            name: SegmentName { after: tip.revision, last: tip.revision, time: tip.time },
+            bytes: 0,
+            sealed_at: tip.time,
+            heads: Heads::new(tip.complete_until),
+            last_change: Instant::now(),
+        }
     }
 
-    /// Returns why the chain cannot continue, or `None` if the archiver is stopping.
-    pub(super) async fn run(mut self, stopping: &CancellationToken) -> Option<String> {
+    /// Returns why the chain cannot continue, or `None` if the archiver is stopping. `first` is the member from
+    /// which the tip was read or with which it was compared.
+    pub(super) async fn run(mut self, first: Member, stopping: &CancellationToken) -> Option<ChainEnd> {
+        let mut first = Some(first);
         loop {
-            let result = stopping.run_until_cancelled(self.watch()).await;
+            let result = stopping.run_until_cancelled(self.watch(first.take())).await;
             // If the cluster is lost, this is the only copy of its last writes.
             self.seal().await;
             match result? {
-                Err(Disconnect::ChainEnded(cause)) => return Some(cause),
+                Err(Disconnect::ChainEnded(end)) => return Some(end),
                 Err(Disconnect::Retry(error)) => {
                     self.archiver.monitor.set_error(Activity::Capture, Some(error))
                 }
@@ -81,21 +118,40 @@ impl<'a> Capture<'a> {
     }
 
     /// Follows one member until the connection ends.
-    async fn watch(&mut self) -> Result<Infallible, Disconnect> {
-        let member = Member::choose(&self.archiver.client).await.map_err(Disconnect::Retry)?;
-        Position { revision: self.name.last, ..member.position }.check_precedes(member.position)?;
-        // The last archived revision is read again, to detect a recreated cluster with the same ID.
+    async fn watch(&mut self, first: Option<Member>) -> Result<Infallible, Disconnect> {
+        let member = match first {
+            Some(member) => member,
+            None => self.reconnect().await?,
+        };
+        // The last archived revision is read again, to detect another cluster with the same ID.
         let overlap = i64::from(!self.segment.last_digest.is_empty());
         let mut feed =
             Feed::after(&member.client, Position { revision: self.name.last - overlap, ..member.position });
+        let mut probes = pin!(probe_heads(&member.client));
         let mut flush = interval(self.archiver.flush_interval);
         flush.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = flush.tick() => self.seal().await,
+                _ = flush.tick() => if self.is_due() { self.seal().await },
+                Some((revision, time)) = probes.next() => self.heads.record(revision, time),
                 update = feed.next() => self.apply(&member.client, update?).await?,
             }
         }
+    }
+
+    async fn reconnect(&mut self) -> Result<Member, Disconnect> {
+        let member = Member::choose(&self.archiver.client).await.map_err(Disconnect::Retry)?;
+        Position { revision: self.name.last, ..member.position }.check_precedes(member.position)?;
+        // Revision 1 is the empty store, with which every history begins.
+        let is_comparable = !self.segment.last_digest.is_empty() || self.name.last == 1;
+        let is_unchanged =
+            !self.timeline.incarnation.is_empty() && member.position.revision == self.name.last;
+        if !is_comparable && !is_unchanged {
+            let cause =
+                "the connection was lost, and no archived revision shows that the cluster is the same";
+            return Err(Disconnect::ChainEnded(cause.to_owned().into()));
+        }
+        Ok(member)
     }
 
     async fn apply(&mut self, member: &Client, update: Update) -> Result<(), Disconnect> {
@@ -107,7 +163,10 @@ impl<'a> Capture<'a> {
                     Reason::ClusterUnavailable.error(format!("the watch failed: {cause}")),
                 ));
             }
-            Update::Progress { at, .. } => self.advance_time(at),
+            Update::Progress { revision, at } => {
+                self.advance_time(at)?;
+                self.heads.record(revision, self.name.time);
+            }
             Update::Changes { changes, received_at } => {
                 let leases = self.append(changes, received_at)?;
                 self.read_ttls(member, leases).await;
@@ -123,21 +182,30 @@ impl<'a> Capture<'a> {
         Ok(())
     }
 
-    async fn check_timeline(&self, member: &Client) -> Result<(), Disconnect> {
+    async fn check_timeline(&mut self, member: &Client) -> Result<(), Disconnect> {
         let found = Member::probe(member.clone()).await.map_err(Disconnect::Retry)?.timeline;
-        if found == *self.timeline {
+        // An upgraded cluster gains an incarnation, but no cluster loses one.
+        if self.timeline.may_equal(&found) && found.incarnation.len() >= self.timeline.incarnation.len() {
+            self.timeline = found;
             return Ok(());
         }
-        Err(Disconnect::ChainEnded(format!(
-            "the cluster now has ID {} and epoch {:?}",
-            found.cluster_id, found.epoch
-        )))
+        let Timeline { cluster_id, epoch, .. } = found;
+        let cause =
+            format!("the cluster was recreated or recovered, and has ID {cluster_id} and epoch {epoch:?}");
+        Err(Disconnect::ChainEnded(cause.into()))
     }
 
-    /// Times in a chain increase even if the clock steps back.
-    fn advance_time(&mut self, now: Timestamp) {
-        let time = now.as_microsecond().max(self.name.time.as_microsecond() + 1);
-        self.name.time = Timestamp::from_microsecond(time).unwrap_or(now);
+    /// Times in a chain increase. A clock that steps back by more than they can absorb ends the chain.
+    fn advance_time(&mut self, now: Timestamp) -> Result<(), Disconnect> {
+        if self.name.time.duration_since(now) > TIME_RESOLUTION {
+            let cause = format!("the clock went back from {} to {now}", self.name.time);
+            return Err(Disconnect::ChainEnded(ChainEnd {
+                cause,
+                clock_set_back_from: Some(self.name.time),
+            }));
+        }
+        self.name.time = segment::from_micros(now.as_microsecond().max(self.name.time.as_microsecond() + 1));
+        Ok(())
     }
 
     /// Adds revisions, and returns the leases that are new to the segment.
@@ -145,15 +213,14 @@ impl<'a> Capture<'a> {
         if changes.first().is_some_and(|change| change.revision == self.name.last)
             && segment::digest(&changes.remove(0).events) != self.segment.last_digest
         {
-            return Err(Disconnect::ChainEnded(format!(
-                "revision {} differs from the archived one",
-                self.name.last
-            )));
+            let cause = format!("revision {} differs from the archived one", self.name.last);
+            return Err(Disconnect::ChainEnded(cause.into()));
         }
         let mut leases = Vec::new();
         let Some(last) = changes.last() else { return Ok(leases) };
+        self.advance_time(received_at)?;
         (self.name.last, self.segment.last_digest) = (last.revision, segment::digest(&last.events));
-        self.advance_time(received_at);
+        self.last_change = Instant::now();
         for Change { revision, mut events } in changes {
             for pair in events.iter().filter_map(|event| event.kv.as_ref()).filter(|pair| pair.lease != 0) {
                 self.segment.lease_ttls.entry(pair.lease).or_insert_with(|| {
@@ -162,11 +229,18 @@ impl<'a> Capture<'a> {
                 });
             }
             events.shrink_to_fit();
-            let record = Record { revision, received: self.name.time.as_microsecond(), events };
+            let not_before = self.heads.not_before(revision).as_microsecond();
+            let record = Record { revision, received: self.name.time.as_microsecond(), events, not_before };
             self.bytes += record.encoded_len() + size_of_val(record.events.as_slice());
             self.segment.records.push(record);
         }
         Ok(leases)
+    }
+
+    fn is_due(&self) -> bool {
+        let idle = SignedDuration::try_from(self.last_change.elapsed() / IDLE_TIME_PER_HEARTBEAT);
+        let pause = idle.unwrap_or(SignedDuration::MAX).min(HEARTBEAT_INTERVAL_MAX);
+        !self.name.is_heartbeat() || self.name.time.duration_since(self.sealed_at) >= pause
     }
 
     /// Gives up at the first failure, because the revisions matter more than the TTLs.
@@ -189,9 +263,20 @@ impl<'a> Capture<'a> {
         let unknown =
             self.segment.lease_ttls.iter().filter(|(_, ttl)| **ttl == 0).map(|(id, _)| *id).collect();
         self.read_ttls(&self.archiver.client, unknown).await;
-        self.queue.push(self.name, self.segment.compress()).await;
+        self.segment.complete_until = self.heads.not_before(self.name.last + 1).as_microsecond();
+        self.queue.push(self.name, self.segment.compress(), self.segment.gaps()).await;
+        self.segment.previous_digest.clone_from(&self.segment.last_digest);
         self.segment.records.clear();
         self.segment.lease_ttls.clear();
         (self.name.after, self.sealed_at, self.bytes) = (self.name.last, self.name.time, 0);
     }
+}
+
+/// Yields the cluster's revision with the time before it was read. The feed reports a failing member.
+fn probe_heads(member: &Client) -> impl Stream<Item = (i64, Timestamp)> {
+    stream::repeat(()).filter_map(move |()| async move {
+        sleep(PROBE_INTERVAL).await;
+        let time = Timestamp::now();
+        Some((feed::head(member).await.ok()?.revision, time))
+    })
 }

@@ -1,17 +1,20 @@
 //! Continuous archiving for point-in-time recovery.
 //!
-//! A *chain* is a directory of segments with consecutive revisions of one timeline. Three loops run for it:
+//! A *chain* is a directory of segments with consecutive revisions of one history. Three loops run for it:
 //! `capture` turns a watch into segments, `upload` stores them, and `base` takes a full backup if there is none.
 //!
 //! Archivers need no lock. A segment is immutable, its name states its revisions, and a revision has the same events
-//! in every segment. So a second archiver only adds overlapping segments, which a restore skips.
+//! in every segment. So a second archiver only adds overlapping segments. Their times differ, and `restore::time`
+//! combines them.
 
 mod base;
 mod capture;
+mod heads;
 pub(crate) mod segment;
 mod status;
 mod upload;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -20,8 +23,9 @@ use kvorum_core::transfer::FailureReason as Reason;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use capture::{Capture, Tip};
-use segment::Segment;
+use base::Bases;
+use capture::{Capture, ChainEnd, Tip};
+use segment::TIME_RESOLUTION;
 use status::Activity;
 pub use status::{ArchiveEvent, Monitor};
 
@@ -39,6 +43,7 @@ pub struct Archiver {
     pub store: Store,
     pub schedule: String,
     pub flush_interval: Duration,
+    pub scratch_dir: PathBuf,
     pub monitor: Monitor,
 }
 
@@ -59,56 +64,79 @@ impl Archiver {
     }
 
     async fn write_chains(&self, stopping: &CancellationToken) {
-        let mut may_resume = true;
-        while let Some(opened) = stopping.run_until_cancelled(self.open_chain(may_resume)).await {
-            if let Some((chain, tip)) = self.monitor.record(Activity::Capture, opened) {
+        let (mut ended, mut bases) = (None, Bases::new(self));
+        while let Some(opened) = stopping.run_until_cancelled(self.open_chain(ended.as_ref())).await {
+            if let Some((chain, tip, member)) = self.monitor.record(Activity::Capture, opened) {
                 self.monitor.start_chain(&chain.id, tip.revision);
-                let Some(cause) = self.write_chain(&chain, tip, stopping).await else { return };
-                self.monitor.log(ArchiveEvent::ChainEnded { chain: &chain.id, cause: &cause });
-                may_resume = false;
+                let (id, (queue, segments)) = (chain.id.clone(), upload::queue());
+                let capture = Capture::new(self, member.timeline.clone(), tip, queue).run(member, stopping);
+                ended = tokio::select! {
+                    (end, ()) = futures::future::join(capture, upload::run(self, &id, segments)) => end,
+                    end = bases.maintain(chain) => Some(end),
+                };
+                let Some(ChainEnd { cause, .. }) = &ended else { return };
+                self.monitor.log(ArchiveEvent::ChainEnded { chain: &id, cause });
             }
             sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Returns why the chain cannot continue, or `None` if the archiver is stopping.
-    async fn write_chain(&self, chain: &Chain, tip: Tip, stopping: &CancellationToken) -> Option<String> {
-        let (queue, segments) = upload::queue();
-        let capture = Capture::new(self, &chain.header.timeline, tip, queue).run(stopping);
-        tokio::select! {
-            (cause, ()) = futures::future::join(capture, upload::run(self, &chain.id, segments)) => cause,
-            never = base::maintain(self, chain) => match never {},
-        }
-    }
-
-    async fn open_chain(&self, may_resume: bool) -> Result<(Chain, Tip)> {
-        let Member { timeline, position, .. } = Member::choose(&self.client).await?;
-        if may_resume {
-            let catalog = Catalog::load(&self.store).await?.restrict_to(Some(&self.schedule));
-            self.monitor.set_window(catalog.windows().pop().map(|(_, window)| window));
-            let newest = catalog.chains.into_iter().max_by_key(Chain::end_time);
-            if let Some(chain) = newest.filter(|chain| chain.header.timeline == timeline)
-                && let Some(tip) = self.read_tip(&chain).await?
-            {
-                return Ok((Chain { segments: Vec::new(), ..chain }, tip));
+    /// Resumes a chain in the store if the process has not ended one, and otherwise starts a new chain.
+    async fn open_chain(&self, ended: Option<&ChainEnd>) -> Result<(Chain, Tip, Member)> {
+        // The store is read first, so a chain that is ahead of the cluster is not the cluster's.
+        let catalog = if ended.is_none() { Catalog::load(&self.store).await? } else { Catalog::default() };
+        let asked_at = Timestamp::now();
+        let member = Member::choose(&self.client).await?;
+        let start_time = Timestamp::now();
+        let mut clock_set_back_from = ended.and_then(|end| end.clock_set_back_from);
+        if let Some(chain) = resumable_chain(&catalog, &self.schedule, &member) {
+            self.monitor.set_window(base::newest_window(&catalog, chain), false);
+            if chain.end_time().duration_since(start_time) > TIME_RESOLUTION {
+                clock_set_back_from = Some(chain.end_time());
+            } else if let Some(tip) = self.read_tip(chain).await? {
+                return Ok((Chain::new(chain.id.clone(), chain.header.clone()), tip, member));
             }
         }
-        let header = ChainHeader { schedule: self.schedule.clone(), timeline, start_time: Timestamp::now() };
-        let tip = Tip { revision: position.revision, time: header.start_time, digest: Vec::new() };
-        let chain = Chain { id: layout::generate_name(), header, segments: Vec::new() };
+        let header = ChainHeader {
+            schedule: self.schedule.clone(),
+            timeline: member.timeline.clone(),
+            start_time,
+            history: String::new(),
+            awaits_base: true,
+            clock_set_back_from,
+        };
+        let revision = member.position.revision;
+        let tip = Tip { revision, time: start_time, digest: Vec::new(), complete_until: asked_at };
+        let chain = Chain::new(layout::generate_name(), header);
         self.write_header(&chain).await?;
-        Ok((chain, tip))
+        Ok((chain, tip, member))
     }
 
     /// Returns `None` if the chain has no revision that could be compared with the cluster's history.
     async fn read_tip(&self, chain: &Chain) -> Result<Option<Tip>> {
         let Some(name) = chain.last_segment() else { return Ok(None) };
-        let bytes = self.store.get(&name.path(&chain.id)).await?.unwrap_or_default();
-        let digest = Segment::decompress(&chain.id, name, &bytes).unwrap_or_default().last_digest;
-        Ok((!digest.is_empty()).then(|| Tip { revision: name.last, time: chain.end_time(), digest }))
+        let segment = match segment::read(&self.store, &chain.id, name).await {
+            Err(error) if error.reason.is_transient() => return Err(error),
+            segment => segment.unwrap_or_default(),
+        };
+        let complete_until =
+            if segment.complete_until > 0 { segment::from_micros(segment.complete_until) } else { name.time };
+        let tip =
+            Tip { revision: name.last, time: chain.end_time(), digest: segment.last_digest, complete_until };
+        Ok((!tip.digest.is_empty()).then_some(tip))
     }
 
     async fn write_header(&self, chain: &Chain) -> Result<()> {
         self.store.put(&ChainHeader::path(&chain.id), layout::encode(&chain.header)).await
     }
+}
+
+/// Returns the chain that the cluster most likely continues. The capture compares its last revision.
+fn resumable_chain<'a>(catalog: &'a Catalog, schedule: &str, member: &Member) -> Option<&'a Chain> {
+    let candidates = catalog.chains.iter().filter(|chain| {
+        chain.header.schedule == schedule
+            && chain.header.timeline.may_equal(&member.timeline)
+            && chain.last_revision() <= member.position.revision
+    });
+    candidates.max_by_key(|chain| (chain.last_revision(), chain.header.start_time))
 }

@@ -1,21 +1,26 @@
 //! Archive segments: one protobuf message in a zstd frame with a checksum.
+//!
+//! A revision has no time of its own. A record bounds it from both sides: `not_before` and `received`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
-use jiff::Timestamp;
-use kvorum_core::transfer::{FailureReason as Reason, TransferError};
+use jiff::{SignedDuration, Timestamp};
+use kvorum_core::transfer::{FailureReason as Reason, Gap, TransferError};
 use kvorum_proto::mvccpb::Event;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 
+use crate::catalog::gaps;
 use crate::layout::SegmentName;
-use crate::save::COMPRESSION_LEVEL;
+use crate::upload::COMPRESSION_LEVEL;
 use crate::{Progress, Result, Store};
 
 const CONCURRENT_READS: usize = 8;
+/// A revision whose time is known less precisely than this is in a gap.
+pub(crate) const TIME_RESOLUTION: SignedDuration = SignedDuration::from_secs(1);
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Segment {
@@ -27,6 +32,12 @@ pub(crate) struct Segment {
     /// The [`digest`] of the chain's last revision so far. Empty if the chain has none.
     #[prost(bytes = "vec", tag = "3")]
     pub last_digest: Vec<u8>,
+    /// The `last_digest` of the segment before it. It detects two clusters that wrote to one chain.
+    #[prost(bytes = "vec", tag = "4")]
+    pub previous_digest: Vec<u8>,
+    /// The cluster had acknowledged no later revision at this time, in microseconds. 0 in Kvorum 0.2.
+    #[prost(int64, tag = "5")]
+    pub complete_until: i64,
 }
 
 /// One whole revision.
@@ -39,12 +50,19 @@ pub(crate) struct Record {
     pub received: i64,
     #[prost(message, repeated, tag = "3")]
     pub events: Vec<Event>,
+    /// The cluster had not acknowledged it at this time, in microseconds. 0 in Kvorum 0.2.
+    #[prost(int64, tag = "4")]
+    pub not_before: i64,
 }
 
 impl Record {
     pub(crate) fn time(&self) -> Timestamp {
-        Timestamp::from_microsecond(self.received).unwrap_or_default()
+        from_micros(self.received)
     }
+}
+
+pub(crate) fn from_micros(micros: i64) -> Timestamp {
+    Timestamp::from_microsecond(micros).unwrap_or_default()
 }
 
 pub(crate) fn digest(events: &[Event]) -> Vec<u8> {
@@ -54,6 +72,27 @@ pub(crate) fn digest(events: &[Event]) -> Vec<u8> {
 }
 
 impl Segment {
+    /// Returns the periods in which its records were written at unknown times.
+    pub(crate) fn gaps(&self) -> Vec<Gap> {
+        let periods = self.records.iter().map(|record| Gap {
+            start_time: from_micros(record.not_before),
+            end_time: record.time(),
+            start_revision: record.revision - 1,
+            end_revision: record.revision,
+        });
+        gaps::merge(periods.filter(|gap| gap.end_time.duration_since(gap.start_time) > TIME_RESOLUTION))
+    }
+
+    /// Returns false if the segment has, or follows, another version of `revision` than the one with this digest.
+    fn continues(&self, name: SegmentName, revision: i64, expected: &[u8]) -> bool {
+        let own = match self.records.iter().find(|record| record.revision == revision) {
+            Some(record) => digest(&record.events),
+            None if name.after == revision => self.previous_digest.clone(),
+            None => Vec::new(),
+        };
+        own.is_empty() || expected.is_empty() || own == expected
+    }
+
     pub(crate) fn compress(&self) -> Bytes {
         let compress = || {
             let mut encoder = zstd::Encoder::new(Vec::new(), COMPRESSION_LEVEL)?;
@@ -82,11 +121,26 @@ pub(crate) fn read_all(
     progress: &Progress,
 ) -> impl Stream<Item = Result<Segment>> {
     let downloads =
-        stream::iter(names).map(move |&name| async move { (name, store.get(&name.path(chain)).await) });
-    downloads.buffered(CONCURRENT_READS).enumerate().map(move |(index, (name, bytes))| {
+        stream::iter(names).map(move |&name| async move { (name, read(store, chain, name).await) });
+    let (mut last, mut last_digest) = (0, Vec::new());
+    downloads.buffered(CONCURRENT_READS).enumerate().map(move |(index, (name, segment))| {
         progress("Reading the archive", index as u64, names.len() as u64);
-        Segment::decompress(chain, name, &bytes?.ok_or_else(|| damaged(chain, name, "it was deleted"))?)
+        let segment = segment?;
+        if !segment.continues(name, last, &last_digest) {
+            return Err(damaged(
+                chain,
+                name,
+                format!("it follows another revision {last} than the chain has"),
+            ));
+        }
+        (last, last_digest) = (name.last, segment.last_digest.clone());
+        Ok(segment)
     })
+}
+
+pub(crate) async fn read(store: &Store, chain: &str, name: SegmentName) -> Result<Segment> {
+    let bytes = store.get(&name.path(chain)).await?;
+    Segment::decompress(chain, name, &bytes.ok_or_else(|| damaged(chain, name, "it was deleted"))?)
 }
 
 fn damaged(chain: &str, name: SegmentName, problem: impl std::fmt::Display) -> TransferError {
@@ -102,9 +156,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_segment_of_another_cluster_does_not_continue_a_chain() {
+        let record = Record { revision: 8, events: vec![Event::default()], ..Default::default() };
+        let own = digest(&record.events);
+        let segment = Segment { records: vec![record], previous_digest: vec![7], ..Default::default() };
+        let name = SegmentName { after: 7, last: 8, time: Timestamp::UNIX_EPOCH };
+        assert!(segment.continues(name, 7, &[7]) && segment.continues(name, 8, &own));
+        assert!(!segment.continues(name, 7, &[6]) && !segment.continues(name, 8, &[6]));
+    }
+
+    #[test]
     fn damage_never_changes_the_contents_silently() {
-        let record = Record { revision: 8, received: 5, events: vec![Event::default()] };
-        let segment = Segment { records: vec![record], lease_ttls: [(1, 60)].into(), last_digest: vec![9] };
+        let record = Record { revision: 8, received: 5, events: vec![Event::default()], not_before: 0 };
+        let (records, lease_ttls) = (vec![record], [(1, 60)].into());
+        let segment = Segment { records, lease_ttls, last_digest: vec![9], ..Default::default() };
         let version_1 = [10, 6, 8, 8, 16, 5, 26, 0, 18, 4, 8, 1, 16, 60, 26, 1, 9];
         assert_eq!(segment.encode_to_vec(), version_1);
 

@@ -1,18 +1,22 @@
 //! The state that an archiver's loops share with each other and with its status endpoint.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use jiff::Timestamp;
-use kvorum_core::transfer::{ArchiveStatus, BackupInfo, TransferError, Window};
+use kvorum_core::transfer::{ArchiveStatus, BackupInfo, Gap, TransferError, UnrelatedHistories, Window};
 use tokio::sync::watch;
 
 use crate::Result;
+use crate::catalog::gaps;
 use crate::layout::SegmentName;
 
 pub enum ArchiveEvent<'a> {
     Started { chain: &'a str, revision: i64 },
     ChainEnded { chain: &'a str, cause: &'a str },
     BaseSaved(&'a BackupInfo),
+    GapRecorded(&'a Gap),
+    UnrelatedFound(&'a UnrelatedHistories),
     Failing(&'a TransferError),
     Recovered,
 }
@@ -32,6 +36,9 @@ struct State {
     window: Option<Window>,
     /// Uploads extend the window.
     is_open: bool,
+    gaps: Vec<Gap>,
+    history: String,
+    unrelated: Option<UnrelatedHistories>,
     errors: BTreeMap<Activity, TransferError>,
 }
 
@@ -63,7 +70,9 @@ impl Monitor {
             window: state.window(),
             chain: state.chain.clone(),
             error: state.errors.values().next().cloned(),
-            ..ArchiveStatus::default()
+            gaps: state.gaps[state.gaps.len().saturating_sub(ArchiveStatus::GAPS_MAX)..].to_vec(),
+            history: state.history.clone(),
+            unrelated: state.unrelated.clone(),
         }
     }
 
@@ -73,21 +82,37 @@ impl Monitor {
 
     pub(super) fn start_chain(&self, chain: &str, revision: i64) {
         self.state.send_modify(|state| {
-            *state = State { chain: chain.to_owned(), window: state.window(), ..State::default() };
+            let (window, gaps) = (state.window(), take(&mut state.gaps));
+            *state = State { chain: chain.to_owned(), window, gaps, ..State::default() };
         });
         self.log(ArchiveEvent::Started { chain, revision });
     }
 
-    pub(super) fn set_window(&self, window: Option<Window>) {
-        self.state.send_modify(|state| (state.window, state.is_open) = (window, false));
+    /// Reports the newest window of the store. Uploads extend it if it `is_open`.
+    pub(super) fn set_window(&self, window: Option<(Window, Vec<Gap>)>, is_open: bool) {
+        let (window, gaps) = window.unzip();
+        self.state.send_modify(|state| {
+            (state.window, state.gaps, state.is_open) = (window, gaps.unwrap_or_default(), is_open);
+        });
     }
 
-    pub(super) fn set_open_window(&self, window: Window) {
-        self.state.send_modify(|state| (state.window, state.is_open) = (Some(window), true));
+    pub(super) fn set_history(&self, history: &str, unrelated: UnrelatedHistories) {
+        self.state.send_modify(|state| {
+            if unrelated.count > state.unrelated.as_ref().map_or(0, |known| known.count) {
+                self.log(ArchiveEvent::UnrelatedFound(&unrelated));
+            }
+            (state.history, state.unrelated) = (history.to_owned(), Some(unrelated));
+        });
     }
 
-    pub(super) fn set_uploaded(&self, segment: SegmentName) {
-        self.state.send_modify(|state| state.uploaded = Some(segment));
+    pub(super) fn set_uploaded(&self, segment: SegmentName, gaps: &[Gap]) {
+        gaps.iter().for_each(|gap| self.log(ArchiveEvent::GapRecorded(gap)));
+        self.state.send_modify(|state| {
+            state.uploaded = Some(segment);
+            if state.is_open && !gaps.is_empty() {
+                state.gaps = gaps::merge(state.gaps.iter().chain(gaps).copied());
+            }
+        });
     }
 
     pub(super) async fn wait_for_upload(&self, revision: i64, time: Timestamp) {

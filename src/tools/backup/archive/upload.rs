@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_core::transfer::Gap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use super::status::Activity;
 use super::{Archiver, RETRY_DELAY};
-use crate::layout::SegmentName;
+use crate::layout::{self, SegmentName};
 
 const QUEUE_BYTES: usize = 16 << 20;
 /// The least that a segment counts for, which limits their number.
@@ -22,7 +23,7 @@ const ENTRY_BYTES_MIN: usize = 4096;
 const HEARTBEATS_KEPT: usize = 2;
 const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Entry = (SegmentName, Bytes, OwnedSemaphorePermit);
+type Entry = (SegmentName, Bytes, Vec<Gap>, OwnedSemaphorePermit);
 
 pub(super) struct Queue {
     entries: mpsc::UnboundedSender<Entry>,
@@ -35,10 +36,10 @@ pub(super) fn queue() -> (Queue, mpsc::UnboundedReceiver<Entry>) {
 }
 
 impl Queue {
-    pub(super) async fn push(&self, name: SegmentName, bytes: Bytes) {
+    pub(super) async fn push(&self, name: SegmentName, bytes: Bytes, gaps: Vec<Gap>) {
         let size = bytes.len().clamp(ENTRY_BYTES_MIN, QUEUE_BYTES) as u32;
         let space = Arc::clone(&self.space).acquire_many_owned(size).await.expect("it is never closed");
-        self.entries.send((name, bytes, space)).expect("the uploader outlives the queue");
+        self.entries.send((name, bytes, gaps, space)).expect("the uploader outlives the queue");
     }
 }
 
@@ -46,15 +47,22 @@ impl Queue {
 pub(super) async fn run(archiver: &Archiver, chain: &str, mut entries: mpsc::UnboundedReceiver<Entry>) {
     let Archiver { store, monitor, .. } = archiver;
     let mut heartbeats = VecDeque::new();
-    while let Some((name, bytes, _space)) = entries.recv().await {
+    let put = async |path: &str, bytes: Bytes| {
+        while monitor.record(Activity::Upload, store.put(path, bytes.clone()).await).is_none() {
+            sleep(RETRY_DELAY).await;
+        }
+    };
+    while let Some((name, bytes, gaps, _space)) = entries.recv().await {
         if name.is_heartbeat() && !entries.is_empty() {
             continue;
         }
-        let path = name.path(chain);
-        while monitor.record(Activity::Upload, store.put(&path, bytes.clone()).await).is_none() {
-            sleep(RETRY_DELAY).await;
+        // The gaps come first, so that a listing never shows a window without them.
+        for gap in &gaps {
+            put(&layout::gap_path(chain, gap), Bytes::new()).await;
         }
-        monitor.set_uploaded(name);
+        let path = name.path(chain);
+        put(&path, bytes).await;
+        monitor.set_uploaded(name, &gaps);
         heartbeats.extend(name.is_heartbeat().then_some(path));
         if heartbeats.len() > HEARTBEATS_KEPT {
             // If this fails, retention deletes the heartbeat later.
@@ -73,7 +81,7 @@ mod tests {
     fn the_queue_is_bounded_in_bytes() {
         let (queue, mut entries) = queue();
         let name = SegmentName { after: 1, last: 2, time: jiff::Timestamp::UNIX_EPOCH };
-        let fits = |size| queue.push(name, vec![0; size].into()).now_or_never().is_some();
+        let fits = |size| queue.push(name, vec![0; size].into(), Vec::new()).now_or_never().is_some();
         assert!(fits(2 * QUEUE_BYTES), "an oversized revision must not block forever");
         let uploading = entries.try_recv().unwrap();
         assert!(!fits(1));

@@ -22,7 +22,7 @@ use crate::load::{self, LoadError};
 pub use follow::FollowOptions;
 
 /// The source of a migration in the standby status is this prefix and a cluster ID in hexadecimal.
-const SOURCE_PREFIX: &str = "etcd cluster ";
+pub(crate) const SOURCE_PREFIX: &str = "etcd cluster ";
 
 pub struct Migration {
     pub source: Client,

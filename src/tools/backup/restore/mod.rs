@@ -4,23 +4,23 @@
 
 pub(crate) mod plan;
 mod replay;
-mod snapshot_file;
+pub(crate) mod select;
+pub(crate) mod time;
 
 use std::path::PathBuf;
 
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason as Reason, RestoreResult};
 use kvorum_snapshot::{Checksum, FileError, Summary};
-use ring::digest::{SHA256, digest};
 
 use plan::Target;
 use replay::Replay;
-use snapshot_file::SnapshotFile;
 
 use crate::archive::segment;
-use crate::catalog::Catalog;
-use crate::layout::hex;
+use crate::history::{audit, identify};
+use crate::layout::short_digest;
 use crate::load::{self, Import, LoadError, Promotion};
+use crate::snapshot_file::SnapshotFile;
 use crate::{Progress, Result, Store, StoreConfig};
 
 pub struct RestoreOptions {
@@ -43,8 +43,10 @@ pub enum RestoreSource {
     },
 }
 
+#[derive(Clone, Debug, Default)]
 pub struct Selection {
     pub backup: Option<String>,
+    pub history: Option<String>,
     pub schedule: Option<String>,
     pub target: Target,
 }
@@ -54,10 +56,11 @@ impl RestoreSource {
         match self {
             Self::Snapshot { store: None, path, .. } => path.clone(),
             Self::Snapshot { store: Some(store), path, .. } => format!("{path} in {}", store.url),
-            Self::Backups { store, selection: Selection { backup, schedule, target } } => {
+            Self::Backups { store, selection: Selection { backup, history, schedule, target } } => {
                 let parts = [
                     Some(store.url.to_string()),
                     schedule.as_ref().map(|name| format!("schedule {name}")),
+                    history.as_ref().map(|id| format!("history {id}")),
                     backup.as_ref().map(|name| format!("backup {name}")),
                     (*target != Target::Latest).then(|| target.to_string()),
                 ];
@@ -68,7 +71,7 @@ impl RestoreSource {
 
     /// Lets a rerun recognize its own restore. It is a hash because the cluster shows it without authentication.
     fn id(&self) -> String {
-        format!("restore-{}", hex(&digest(&SHA256, self.describe().as_bytes()).as_ref()[..8]))
+        format!("restore-{}", short_digest(self.describe().as_bytes()))
     }
 }
 
@@ -99,7 +102,8 @@ struct Restore<'a> {
 impl Restore<'_> {
     async fn confirm_earlier_run(&self) -> Result<RestoreResult> {
         let status = load::status(self.client).await?;
-        if status.source != self.options.source.id() {
+        let (id, origin) = identify::parse_source(&status.source);
+        if id != self.options.source.id() {
             return Err(Reason::ImportRefused.error(
                 "the cluster already holds data from another source or target; restore into a new cluster",
             ));
@@ -110,25 +114,26 @@ impl Restore<'_> {
             revision: status.header.unwrap_or_default().revision,
             time: None,
             already_restored: true,
-            history: String::new(),
+            history: origin.map(|(history, _)| history.to_owned()).unwrap_or_default(),
         })
     }
 
     async fn import_backup(&self, store: &Store, selection: &Selection) -> Result<RestoreResult> {
-        let catalog = Catalog::load(store).await?;
-        // Clients may have seen any revision in the store, including those after the target.
-        let highest = catalog.highest_revision();
-        let Selection { backup, schedule, target } = selection;
-        let plan = plan::choose(&catalog.restrict_to(schedule.as_deref()), backup.as_deref(), *target)?;
+        let scratch = &self.options.scratch_dir;
+        let catalog = audit::load_catalog(store, scratch).await?;
+        let plan = plan::prepare(store, &catalog, selection).await?;
         let base = &plan.base.info;
-        let file =
-            SnapshotFile::from_backup(store, &plan.base, &self.options.scratch_dir, self.progress).await?;
+        let file = SnapshotFile::from_backup(store, &plan.base, scratch, self.progress).await?;
+        let source = identify::format_source(&self.options.source.id(), &base.history, plan.seen_revision);
         // The download has verified the checksum.
-        let (import, summary) = self.load(file, &base.name, Checksum::Ignore).await?;
+        let (import, summary) = self.load(file, &base.name, &source, Checksum::Ignore).await?;
         let mut replay = Replay::starting_at(summary.revision, Some(base.time));
         let segments = segment::read_all(store, &plan.chain, &plan.segments, self.progress);
-        replay.run(&import, segments, *target, self.options.bump > 0).await?;
-        self.promote(&import, summary, &replay, highest, &base.name).await
+        replay.run(&import, segments, plan.revision, self.options.bump > 0).await?;
+        plan.check_reached(replay.revision)?;
+        // Clients may have seen any revision in the store, including those after the target.
+        let result = self.promote(&import, summary, &replay, catalog.highest_revision(), &base.name).await?;
+        Ok(RestoreResult { history: base.history.clone(), ..result })
     }
 
     async fn import_snapshot(
@@ -142,14 +147,20 @@ impl Restore<'_> {
             Some(store) => SnapshotFile::from_object(&store.open()?, path, scratch, self.progress).await?,
             None => SnapshotFile::from_file(path, scratch, self.progress).await?,
         };
-        let (import, summary) = self.load(file, path, checksum).await?;
+        let (import, summary) = self.load(file, path, &self.options.source.id(), checksum).await?;
         let replay = Replay::starting_at(summary.revision, None);
         self.promote(&import, summary, &replay, 0, path).await
     }
 
-    async fn load(&self, file: SnapshotFile, name: &str, checksum: Checksum) -> Result<(Import, Summary)> {
-        let (source, path, progress) = (self.options.source.id(), file.path(), self.progress.clone());
-        let snapshot = load::Snapshot { source: &source, path: &path, checksum, allow_reads: false };
+    async fn load(
+        &self,
+        file: SnapshotFile,
+        name: &str,
+        source: &str,
+        checksum: Checksum,
+    ) -> Result<(Import, Summary)> {
+        let (path, progress) = (file.path(), self.progress.clone());
+        let snapshot = load::Snapshot { source, path: &path, checksum, allow_reads: false };
         match Import::load(self.client, snapshot, move |done, total| progress("Loading", done, total)).await {
             Err(LoadError::Snapshot(error)) => {
                 Err(LoadError::Snapshot(FileError { path: name.into(), ..error }).into())

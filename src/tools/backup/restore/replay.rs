@@ -7,7 +7,6 @@ use futures::{Stream, TryStreamExt};
 use jiff::Timestamp;
 use prost::Message;
 
-use super::plan::Target;
 use crate::Result;
 use crate::archive::segment::{Record, Segment};
 use crate::feed::Change;
@@ -37,14 +36,14 @@ impl Replay {
         &mut self,
         import: &Import,
         segments: impl Stream<Item = Result<Segment>>,
-        target: Target,
+        last_revision: i64,
         compact: bool,
     ) -> Result<()> {
         let mut segments = pin!(segments);
         let (mut batch, mut batch_bytes, mut history_bytes) = (Vec::new(), 0, 0);
         while let Some(segment) = segments.try_next().await? {
             batch_bytes += segment.encoded_len();
-            let records = segment.records.into_iter().take_while(|record| target.includes(record));
+            let records = segment.records.into_iter().take_while(|record| record.revision <= last_revision);
             batch.extend(records.filter_map(|record| self.advance(record, &segment.lease_ttls)));
             if batch_bytes >= BATCH_BYTES {
                 import.replay(&std::mem::take(&mut batch)).await?;
@@ -90,7 +89,8 @@ mod tests {
         let writes = [("in-base", 9, 5), ("a", 1, 30), ("a", 1, 0), ("b", 2, 40), ("b", 0, 0), ("c", 3, -1)];
         for (revision, (key, lease, ttl)) in (1..).zip(writes) {
             let kv = Some(KeyValue { key: key.into(), lease, ..Default::default() });
-            let record = Record { revision, received: 0, events: vec![Event { kv, ..Default::default() }] };
+            let record =
+                Record { revision, events: vec![Event { kv, ..Default::default() }], ..Default::default() };
             assert_eq!(replay.advance(record, &[(lease, ttl)].into()).is_some(), revision > 1);
         }
         assert_eq!(replay.leases().collect::<Vec<_>>(), [(1, 30)]);

@@ -3,9 +3,9 @@
 mod options;
 mod output;
 
-use kvorum_backup::{Archiver, Monitor, SaveOptions};
+use kvorum_backup::{Archiver, Monitor, PruneOptions};
 use kvorum_client::Client;
-use kvorum_core::transfer::{SaveResult, TransferError};
+use kvorum_core::transfer::TransferError;
 use serde::Serialize;
 
 use crate::fail::{Exit, Failure};
@@ -17,22 +17,10 @@ use output::progress;
 pub(super) async fn save(session: Session) -> Result<(), Failure> {
     run(session, 0, output::saved, async |session| {
         let (client, flags) = (client(session)?, &session.flags);
-        let retention = options::retention(flags)?;
-        let request = SaveOptions {
-            name: options::name(flags, "name")?,
-            schedule: options::name(flags, "schedule")?,
-            request_id: options::name(flags, "id")?,
-        };
-        let store = options::store(flags)?.create()?;
-        let backup = kvorum_backup::save(&client, &store, request, &progress()).await?;
-        let mut result = SaveResult { backup, ..Default::default() };
-        if let Some(retention) = retention {
-            match kvorum_backup::prune(&store, &retention, false).await {
-                Ok((pruned, _)) => result.pruned = Some(pruned),
-                Err(error) => result.prune_error = Some(error),
-            }
-        }
-        Ok(result)
+        let request = options::save(flags)?;
+        let store = options::store(flags)?;
+        let store = if request.adopt { store.open()? } else { store.create()? };
+        kvorum_backup::save(&client, &store, request, &progress()).await
     })
     .await
 }
@@ -40,8 +28,8 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
 pub(super) async fn list(session: Session) -> Result<(), Failure> {
     run(session, 0, output::listing, async |session| {
         session.printer()?;
-        let schedule = options::name(&session.flags, "schedule")?;
-        kvorum_backup::list(&options::store(&session.flags)?.open()?, schedule.as_deref()).await
+        let (flags, selection) = (&session.flags, options::scope(&session.flags, None)?);
+        kvorum_backup::list(&options::store(flags)?.open()?, &selection, &options::scratch_dir(flags)).await
     })
     .await
 }
@@ -50,7 +38,9 @@ pub(super) async fn verify(session: Session) -> Result<(), Failure> {
     run(session, 1, output::verified, async |session| {
         session.printer()?;
         let selection = options::selection(&session.flags, options::name_arg(&session.flags))?;
-        kvorum_backup::verify(&options::store(&session.flags)?.open()?, &selection, &progress()).await
+        let (store, scratch) =
+            (options::store(&session.flags)?.open()?, options::scratch_dir(&session.flags));
+        kvorum_backup::verify(&store, &selection, &scratch, &progress()).await
     })
     .await
 }
@@ -59,9 +49,9 @@ pub(super) async fn fetch(session: Session) -> Result<(), Failure> {
     run(session, 1, output::fetched, async |session| {
         session.printer()?;
         let flags = &session.flags;
-        let (name, schedule) = (options::name_arg(flags), options::name(flags, "schedule")?);
+        let selection = options::scope(flags, options::name_arg(flags))?;
         let (path, store) = (options::required(flags, "output")?, options::store(flags)?.open()?);
-        kvorum_backup::fetch(&store, name.as_deref(), schedule.as_deref(), path.as_ref(), &progress()).await
+        kvorum_backup::fetch(&store, &selection, path.as_ref(), &progress()).await
     })
     .await
 }
@@ -73,11 +63,26 @@ pub(super) async fn prune(session: Session) -> Result<(), Failure> {
         let retention = options::retention(&session.flags)?;
         let retention =
             retention.ok_or_else(|| options::invalid("set --keep-last, --keep-within or both"))?;
-        let (result, names) =
-            kvorum_backup::prune(&options::store(&session.flags)?.open()?, &retention, dry_run).await?;
-        Ok(output::Pruned { result, names, dry_run })
+        let (history, scratch_dir) =
+            (options::history(&session.flags)?, options::scratch_dir(&session.flags));
+        let request = PruneOptions { retention, history, dry_run, scratch_dir };
+        let pruned = kvorum_backup::prune(&options::store(&session.flags)?.open()?, &request).await?;
+        Ok(output::Pruned::new(pruned, dry_run))
     };
     run(session, 0, output::pruned, work).await
+}
+
+pub(super) async fn delete_history(session: Session) -> Result<(), Failure> {
+    run(session, 1, output::pruned, async |session| {
+        session.printer()?;
+        let (flags, dry_run) = (&session.flags, session.flags.bool("dry-run"));
+        let id = options::name_arg(flags).filter(|id| !id.is_empty());
+        let id =
+            id.ok_or_else(|| options::invalid("name the history; `kvorumctl backup list` shows the IDs"))?;
+        let (store, scratch) = (options::store(flags)?.open()?, options::scratch_dir(flags));
+        Ok(output::Pruned::new(kvorum_backup::delete_history(&store, &id, dry_run, &scratch).await?, dry_run))
+    })
+    .await
 }
 
 pub(super) async fn restore(session: Session) -> Result<(), Failure> {
@@ -100,6 +105,7 @@ pub(super) async fn archive(mut session: Session) -> Result<(), Failure> {
             schedule: options::required_schedule(flags)?,
             flush_interval: options::flush_interval(flags)?,
             store: options::store(flags)?.create()?,
+            scratch_dir: options::scratch_dir(flags),
             monitor: monitor.clone(),
         };
         transfer::serve_status(flags.text("status-listen"), move || monitor.status()).await?;

@@ -1,9 +1,10 @@
 //! Validates the flags of the `backup` commands.
 
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use kvorum_backup::{RestoreOptions, RestoreSource, Retention, Selection, StoreConfig, Target};
+use kvorum_backup::{RestoreOptions, RestoreSource, Retention, SaveOptions, Selection, StoreConfig, Target};
 use kvorum_core::transfer::{FailureReason, TransferError, check_name, check_object_path};
 use kvorum_snapshot::Checksum;
 
@@ -100,7 +101,47 @@ pub(super) fn selection(flags: &Flags, backup: Option<String>) -> Result<Selecti
             out_of_range(flags, "to-time", "an RFC 3339 time with an offset, such as 2026-03-01T14:30:00Z")
         })?),
     };
-    Ok(Selection { backup, schedule: name(flags, "schedule")?, target })
+    Ok(Selection { target, ..scope(flags, backup)? })
+}
+
+/// Returns the selection of a command that takes no target.
+pub(super) fn scope(flags: &Flags, backup: Option<String>) -> Result<Selection> {
+    Ok(Selection {
+        backup,
+        history: history(flags)?,
+        schedule: name(flags, "schedule")?,
+        target: Target::Latest,
+    })
+}
+
+pub(super) fn history(flags: &Flags) -> Result<Option<String>> {
+    let id = flags.text("history");
+    if flags.changed("history") && (id.len() != 16 || !id.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        return Err(out_of_range(
+            flags,
+            "history",
+            "the 16 hexadecimal digits that `kvorumctl backup list` shows",
+        ));
+    }
+    Ok(flags.non_empty("history").map(str::to_ascii_lowercase))
+}
+
+pub(super) fn scratch_dir(flags: &Flags) -> PathBuf {
+    flags.non_empty("scratch-dir").map_or_else(std::env::temp_dir, Into::into)
+}
+
+pub(super) fn save(flags: &Flags) -> Result<SaveOptions> {
+    if flags.bool("adopt") && !flags.changed("name") {
+        return Err(invalid("--adopt needs the --name of an existing backup"));
+    }
+    Ok(SaveOptions {
+        retention: retention(flags)?,
+        name: name(flags, "name")?,
+        schedule: name(flags, "schedule")?,
+        request_id: name(flags, "id")?,
+        adopt: flags.bool("adopt"),
+        scratch_dir: scratch_dir(flags),
+    })
 }
 
 pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
@@ -108,8 +149,7 @@ pub(super) fn restore(flags: &Flags) -> Result<RestoreOptions> {
     if !(0..=BUMP_MAX).contains(&bump) {
         return Err(out_of_range(flags, "bump-revision", &format!("0 to {BUMP_MAX}")));
     }
-    let scratch_dir = flags.non_empty("scratch-dir").map_or_else(std::env::temp_dir, Into::into);
-    Ok(RestoreOptions { source: restore_source(flags)?, bump, scratch_dir })
+    Ok(RestoreOptions { source: restore_source(flags)?, bump, scratch_dir: scratch_dir(flags) })
 }
 
 fn restore_source(flags: &Flags) -> Result<RestoreSource> {
@@ -121,8 +161,9 @@ fn restore_source(flags: &Flags) -> Result<RestoreSource> {
         let selection = selection(flags, name(flags, "backup")?)?;
         return Ok(RestoreSource::Backups { store: store(flags)?, selection });
     }
-    if let Some(flag) =
-        ["backup", "schedule", "to-revision", "to-time"].into_iter().find(|flag| flags.changed(flag))
+    if let Some(flag) = ["backup", "history", "schedule", "to-revision", "to-time"]
+        .into_iter()
+        .find(|flag| flags.changed(flag))
     {
         return Err(invalid(format!("set only one of --snapshot and --{flag}")));
     }
@@ -152,6 +193,8 @@ mod tests {
             ("--to-revision=0", "--to-revision=0"),
             ("--to-revision=1 --to-time=2026-03-01T14:30:00Z", "only one"),
             ("--backup=", "--backup"),
+            ("--history=", "--history"),
+            ("--history=abc", "16 hexadecimal digits"),
             ("--snapshot=a --backup=b", "only one"),
             ("--snapshot=../a", "relative to --store"),
             ("--skip-hash-check", "only to --snapshot"),

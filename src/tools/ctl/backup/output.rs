@@ -4,8 +4,12 @@ use std::sync::Arc;
 
 use indicatif::DecimalBytes;
 use jiff::Timestamp;
-use kvorum_backup::{ArchiveEvent, ListedBackup, ListedWindow, Listing, Progress, Verification};
-use kvorum_core::transfer::{BackupInfo, PruneResult, RestoreResult, SaveResult};
+use kvorum_backup::{
+    ArchiveEvent, ListedBackup, ListedHistory, ListedWindow, Listing, Progress, Verification,
+};
+use kvorum_core::transfer::{
+    BackupInfo, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult, UnrelatedHistories,
+};
 
 use crate::globals::log_line;
 use crate::print::table;
@@ -22,6 +26,13 @@ pub(super) struct Pruned {
     #[serde(skip)]
     pub names: Vec<String>,
     pub dry_run: bool,
+    pub unrelated: UnrelatedHistories,
+}
+
+impl Pruned {
+    pub(super) fn new(pruned: kvorum_backup::Pruned, dry_run: bool) -> Self {
+        Self { result: pruned.result, names: pruned.names, dry_run, unrelated: pruned.unrelated }
+    }
 }
 
 pub(super) fn progress() -> Progress {
@@ -36,19 +47,40 @@ pub(super) fn progress() -> Progress {
     })
 }
 
-pub(super) fn saved(SaveResult { backup, pruned, prune_error, .. }: &SaveResult) -> String {
+pub(super) fn saved(SaveResult { backup, pruned, prune_error, unrelated, adopted }: &SaveResult) -> String {
+    let verb = match (adopted, &backup.suspect) {
+        (true, _) => "Adopted existing",
+        (false, Some(_)) => "Saved suspect",
+        (false, None) => "Saved and verified",
+    };
     let size = DecimalBytes(backup.size_bytes);
-    let mut text =
-        format!("Saved and verified backup {} (revision {}, {size})\n", backup.name, backup.revision);
+    let mut text = format!("{verb} backup {} (revision {}, {size})\n", backup.name, backup.revision);
+    text += &suspect_warning(backup);
     text.extend(pruned.iter().map(|result| prune_counts(result, "deleted")));
     text.extend(prune_error.iter().map(|error| format!("Warning: retention failed: {error}\n")));
+    text.extend(unrelated.iter().map(unrelated_warning));
     text
+}
+
+fn suspect_warning(backup: &BackupInfo) -> String {
+    let warn = |cause| format!("Warning: backup {} may hold wrong data, because {cause}\n", backup.name);
+    backup.suspect.iter().map(warn).collect()
+}
+
+fn unrelated_warning(unrelated: &UnrelatedHistories) -> String {
+    let warn = |HistorySummary { id, revision, time, .. }: &HistorySummary| {
+        format!(
+            "Warning: the store also has history {id} of another cluster (revision {revision} at {time:.0}). \
+             Retention leaves it alone.\n"
+        )
+    };
+    unrelated.listed.iter().map(warn).collect()
 }
 
 pub(super) fn pruned(pruned: &Pruned) -> String {
     let (verb, state) = if pruned.dry_run { ("Would delete", "to delete") } else { ("Deleted", "deleted") };
     let lines = pruned.names.iter().map(|name| format!("{verb} backup {name}\n"));
-    lines.chain([prune_counts(&pruned.result, state)]).collect()
+    lines.chain([prune_counts(&pruned.result, state), unrelated_warning(&pruned.unrelated)]).collect()
 }
 
 fn prune_counts(result: &PruneResult, state: &str) -> String {
@@ -58,11 +90,12 @@ fn prune_counts(result: &PruneResult, state: &str) -> String {
     )
 }
 
-pub(super) fn verified(Verification { backup, segments, revision }: &Verification) -> String {
-    match segments {
+pub(super) fn verified(Verification { backup, segments, revision, .. }: &Verification) -> String {
+    let text = match segments {
         0 => format!("Verified backup {} (revision {revision})\n", backup.name),
         _ => format!("Verified backup {} and the archive up to revision {revision}\n", backup.name),
-    }
+    };
+    text + &suspect_warning(backup)
 }
 
 pub(super) fn fetched(backup: &BackupInfo) -> String {
@@ -87,12 +120,28 @@ pub(super) fn restored(result: &RestoreResult) -> String {
 
 pub(super) fn listing(listing: &Listing) -> String {
     let backups: Vec<_> = listing.backups.iter().map(backup_row).collect();
-    let mut text =
-        lossy(&table::draw(&["NAME", "TIME", "REVISION", "SIZE", "SCHEDULE", "CLUSTER ID"], &backups));
-    if !listing.windows.is_empty() {
-        let windows: Vec<_> = listing.windows.iter().map(window_row).collect();
-        text += &lossy(&table::draw(&["RECOVERABLE FROM", "TO", "REVISIONS", "SCHEDULE"], &windows));
+    let header = ["NAME", "TIME", "REVISION", "SIZE", "SCHEDULE", "CLUSTER ID", "HISTORY"];
+    let mut text = lossy(&table::draw(&header, &backups));
+    let mut add_table = |header: &[&str], rows: Vec<Vec<String>>| {
+        text.extend((!rows.is_empty()).then(|| lossy(&table::draw(header, &rows))));
+    };
+    let (windows, histories) = (&listing.windows, &listing.histories);
+    add_table(
+        &["RECOVERABLE FROM", "TO", "REVISIONS", "SCHEDULE", "HISTORY"],
+        windows.iter().map(window_row).collect(),
+    );
+    add_table(
+        &["GAP FROM", "TO", "REVISIONS"],
+        windows.iter().flat_map(|window| &window.gaps).map(gap_row).collect(),
+    );
+    if histories.len() > 1 {
+        add_table(
+            &["HISTORY", "LAST TIME", "REVISION", "SIZE", "CONTINUES"],
+            histories.iter().map(history_row).collect(),
+        );
     }
+    let suspect = listing.backups.iter().map(|backup| suspect_warning(&backup.info));
+    text.extend(suspect);
     text.extend(listing.warnings.iter().map(|warning| format!("Warning: {warning}\n")));
     text
 }
@@ -105,17 +154,40 @@ fn backup_row(ListedBackup { info, intact }: &ListedBackup) -> Vec<String> {
         if *intact { DecimalBytes(info.size_bytes).to_string() } else { "DAMAGED".to_owned() },
         info.schedule.clone().unwrap_or_default(),
         info.cluster_id.clone(),
+        info.history.clone(),
+    ]
+}
+
+fn history_row(ListedHistory { summary, continues, .. }: &ListedHistory) -> Vec<String> {
+    let HistorySummary { id, revision, time, snapshot_bytes } = summary;
+    let size = DecimalBytes(*snapshot_bytes).to_string();
+    vec![id.clone(), format!("{time:.0}"), revision.to_string(), size, continues.join(",")]
+}
+
+/// Rounds the times outward, so that neither is in the gap.
+fn gap_row(gap: &Gap) -> Vec<String> {
+    let end = Timestamp::from_second(gap.end_time.as_second() + 1).unwrap_or(gap.end_time);
+    vec![
+        format!("{:.0}", gap.start_time),
+        end.to_string(),
+        format!("{}-{}", gap.start_revision, gap.end_revision),
     ]
 }
 
 /// Rounds the times inward, so that both are valid targets.
-fn window_row(ListedWindow { schedule, window, .. }: &ListedWindow) -> Vec<String> {
+fn window_row(ListedWindow { schedule, window, history, .. }: &ListedWindow) -> Vec<String> {
     let start = Timestamp::from_second(window.start_time.as_second() + 1).ok();
     let (start, end) = match start.filter(|start| *start <= window.end_time) {
         Some(start) => (start.to_string(), format!("{:.0}", window.end_time)),
         None => (window.start_time.to_string(), window.end_time.to_string()),
     };
-    vec![start, end, format!("{}-{}", window.start_revision, window.end_revision), schedule.clone()]
+    vec![
+        start,
+        end,
+        format!("{}-{}", window.start_revision, window.end_revision),
+        schedule.clone(),
+        history.clone(),
+    ]
 }
 
 pub(super) fn log_archive_event(event: ArchiveEvent<'_>) {
@@ -130,6 +202,15 @@ pub(super) fn log_archive_event(event: ArchiveEvent<'_>) {
         ),
         ArchiveEvent::BaseSaved(BackupInfo { name, revision, .. }) => {
             log_line("info", "saved base backup", &[("name", name), ("revision", &revision.to_string())])
+        }
+        ArchiveEvent::GapRecorded(gap) => log_line(
+            "warn",
+            "fell behind; times in this period may not be restorable",
+            &[("from", &gap.start_time.to_string()), ("to", &gap.end_time.to_string())],
+        ),
+        ArchiveEvent::UnrelatedFound(unrelated) => {
+            let ids: Vec<_> = unrelated.listed.iter().map(|history| history.id.as_str()).collect();
+            log_line("warn", "store has data of another cluster", &[("histories", &ids.join(","))])
         }
         ArchiveEvent::Failing(error) => log_line(
             "warn",

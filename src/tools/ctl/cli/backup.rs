@@ -7,7 +7,7 @@ use super::{Command, group, online};
 use crate::backup;
 
 pub(super) fn command() -> Command {
-    let only_schedule = || text("schedule", "", "Consider only the backups and archive of this schedule");
+    let dry_run = || switch("dry-run", "Only show what would be deleted");
     let subcommands = [
         online("save", "Uploads and verifies a compressed snapshot", backup::save)
             .flags([
@@ -18,20 +18,30 @@ pub(super) fn command() -> Command {
                     "Request ID. Repeating a save with the same name and ID returns the first result",
                 ),
                 text("schedule", "", "Schedule that owns the backup. A backup without one is never pruned"),
+                switch("adopt", "Verify and return the existing backup of this --name, and take none"),
             ])
             .flags(retention_flags()),
-        online("list", "Lists the backups and recoverable windows", backup::list).flags([only_schedule()]),
+        online("list", "Lists the backups, recoverable windows and histories", backup::list)
+            .flags(scope_flags()),
         online("verify [NAME]", "Checks all data that a restore would read", backup::verify)
-            .flags([only_schedule()])
+            .flags(scope_flags())
             .flags(target_flags()),
         online("fetch [NAME]", "Downloads a backup as an etcd snapshot (default: the newest)", backup::fetch)
-            .flags([path("output", "", "File to write"), only_schedule()]),
+            .flags([path("output", "", "File to write")])
+            .flags(scope_flags()),
         online("prune", "Deletes a schedule's old backups and archive segments", backup::prune)
             .flags([
                 text("schedule", "", "Schedule to prune"),
-                switch("dry-run", "Only show what would be deleted"),
+                text("history", "", "History to prune (default: the one that the schedule wrote last)"),
+                dry_run(),
             ])
             .flags(retention_flags()),
+        online(
+            "delete-history ID",
+            "Deletes all backups and archive segments of a history",
+            backup::delete_history,
+        )
+        .flags([dry_run()]),
         online("archive", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
             [
                 text("schedule", "", "Schedule that owns the archive and its base backups"),
@@ -48,14 +58,13 @@ pub(super) fn command() -> Command {
                     "Any etcd snapshot, plain, zstd or gzip: a path in --store, or else a file",
                 ),
                 switch("skip-hash-check", "Accept a --snapshot without a valid checksum"),
-                only_schedule(),
                 int(
                     "bump-revision",
                     1_000_000_000,
                     "Raise the revision and compact, so that watchers relist (0: off)",
                 ),
-                path("scratch-dir", "", "Directory for the uncompressed snapshot (default: $TMPDIR or /tmp)"),
             ])
+            .flags(scope_flags())
             .flags(target_flags()),
     ];
     group("backup", "Backs up to and restores from object storage", subcommands).flags(store_flags()).details(
@@ -86,7 +95,15 @@ fn store_flags() -> Vec<Arg> {
         ),
         text("sse", "", "S3 server-side encryption: AES256, aws:kms or aws:kms:dsse"),
         text("sse-kms-key-id", "", "KMS key for --sse=aws:kms or aws:kms:dsse"),
+        path("scratch-dir", "", "Directory for the uncompressed snapshot (default: $TMPDIR or /tmp)"),
         path("result-file", "", "Write the result or the failure to this file as JSON"),
+    ]
+}
+
+fn scope_flags() -> [Arg; 2] {
+    [
+        text("schedule", "", "Consider only the backups and archive of this schedule"),
+        text("history", "", "Consider only this history, if the store has data of several clusters"),
     ]
 }
 

@@ -1,0 +1,150 @@
+//! Reads a catalog from a store. A document that cannot be read is recorded, and hides nothing else.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use kvorum_core::transfer::{FailureReason as Reason, check_name};
+
+use super::{Backup, Catalog, Chain, Orphan, Unreadable};
+use crate::history::infer;
+use crate::layout::{self, ChainHeader, Manifest, SegmentName};
+use crate::store::Object;
+use crate::{Result, Store};
+
+const CONCURRENT_READS: usize = 16;
+/// A larger object is not one of our documents.
+const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
+
+impl Catalog {
+    pub(crate) async fn load(store: &Store) -> Result<Catalog> {
+        let mut catalog = Catalog::default();
+        catalog.load_backups(store).await?;
+        catalog.load_chains(store).await?;
+        // This comes last, because retention stores the assignments before it deletes anything.
+        catalog.load_assignments(store).await?;
+        infer::assign_histories(&mut catalog);
+        Ok(catalog)
+    }
+
+    async fn load_backups(&mut self, store: &Store) -> Result<()> {
+        let mut directories = BTreeMap::<String, BTreeMap<String, Object>>::new();
+        let mut objects = pin!(store.list(layout::BACKUPS));
+        while let Some(object) = objects.try_next().await? {
+            if let Some((name, file)) = split_path(&object.path) {
+                directories.entry(name.to_owned()).or_default().insert(file.to_owned(), object);
+            }
+        }
+        let reads = stream::iter(directories).map(|(name, mut files)| async move {
+            let document = match files.remove(layout::MANIFEST_FILE) {
+                Some(object) => read_document(store, &object).await.map(|bytes| (bytes, object.modified)),
+                None => None,
+            };
+            (name, files, document)
+        });
+        let mut reads = pin!(reads.buffered(CONCURRENT_READS));
+        while let Some((name, mut files, document)) = reads.next().await {
+            match document
+                .map(|(bytes, time)| (bytes.and_then(|bytes| Manifest::decode(&name, &bytes)), time))
+            {
+                Some((Ok(manifest), modified)) => {
+                    let size = files.remove(&manifest.snapshot).map(|snapshot| snapshot.size);
+                    self.backups.push(Backup {
+                        intact: size == Some(manifest.info.size_bytes),
+                        manifest,
+                        modified,
+                    });
+                }
+                Some((Err(error), modified)) => {
+                    let snapshot = files.into_iter().find(|(file, _)| layout::is_snapshot(file));
+                    let time = snapshot.as_ref().map_or(modified, |(_, object)| object.modified);
+                    self.unreadable.push(Unreadable {
+                        name,
+                        time,
+                        snapshot: snapshot.map(|(file, _)| file),
+                        error,
+                    });
+                    continue;
+                }
+                None => {}
+            }
+            self.unreferenced.extend(files.into_values().map(|file| (file.path, file.modified)));
+        }
+        self.backups.sort_by_key(Backup::time);
+        Ok(())
+    }
+
+    async fn load_chains(&mut self, store: &Store) -> Result<()> {
+        let mut directories = BTreeMap::<String, (Option<Object>, Chain)>::new();
+        let mut objects = pin!(store.list(layout::ARCHIVE));
+        while let Some(object) = objects.try_next().await? {
+            let Some((id, file)) = split_path(&object.path) else { continue };
+            if !directories.contains_key(id) {
+                directories.insert(id.to_owned(), (None, Chain::new(id.to_owned(), ChainHeader::default())));
+            }
+            let Some((header, chain)) = directories.get_mut(id) else { continue };
+            chain.segments.extend(SegmentName::parse(file));
+            chain.gaps.extend(layout::parse_gap(file));
+            if file == layout::CHAIN_FILE {
+                *header = Some(object);
+            }
+        }
+        let reads = stream::iter(directories.into_values()).map(|(header, chain)| async move {
+            (async { read_document(store, &header?).await }.await, chain)
+        });
+        let mut reads = pin!(reads.buffered(CONCURRENT_READS));
+        while let Some((document, chain)) = reads.next().await {
+            self.add_chain(chain, document);
+        }
+        Ok(())
+    }
+
+    fn add_chain(&mut self, mut chain: Chain, document: Option<Result<Bytes>>) {
+        let path = ChainHeader::path(&chain.id);
+        chain.segments.sort_unstable();
+        chain.gaps.sort_unstable();
+        let header = match document {
+            Some(bytes) => bytes.and_then(|bytes| layout::decode::<ChainHeader>(&path, &bytes)),
+            None if chain.segments.is_empty() => return,
+            None => Err(Reason::BackupCorrupt
+                .error(format!("{path} is missing, so the history of the chain's segments is unknown"))),
+        };
+        match header {
+            Ok(header) if header.awaits_base => {
+                self.orphans.push(Orphan { chain: Chain { header, ..chain }, error: None });
+            }
+            Ok(header) => self.chains.push(Chain { header, ..chain }),
+            Err(error) => self.orphans.push(Orphan { chain, error: Some(error) }),
+        }
+    }
+
+    /// Without one of these documents, the histories that it assigns are inferred again.
+    async fn load_assignments(&mut self, store: &Store) -> Result<()> {
+        let objects: Vec<Object> = store.list(layout::HISTORIES).try_collect().await?;
+        for object in objects {
+            let Some(bytes) = read_document(store, &object).await else { continue };
+            match bytes.and_then(|bytes| layout::decode(&object.path, &bytes)) {
+                Ok(assignments) => drop(self.assignments.insert(object.path, assignments)),
+                Err(error) if error.reason.is_transient() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the last two parts of `TOP/DIRECTORY/FILE`.
+fn split_path(path: &str) -> Option<(&str, &str)> {
+    let (directory, file) = path.split_once('/')?.1.split_once('/')?;
+    check_name(directory).and(check_name(file)).is_ok().then_some((directory, file))
+}
+
+/// Returns `None` if the object was deleted after the listing.
+async fn read_document(store: &Store, object: &Object) -> Option<Result<Bytes>> {
+    if object.size > DOCUMENT_BYTES_MAX {
+        let message = format!("{} is not valid: it has {} bytes", object.path, object.size);
+        return Some(Err(Reason::BackupCorrupt.error(message)));
+    }
+    store.get(&object.path).await.transpose()
+}

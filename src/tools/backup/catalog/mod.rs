@@ -1,0 +1,179 @@
+//! The contents of a store.
+//!
+//! There is no index to keep consistent: `load` builds the catalog from a listing and the JSON documents.
+
+pub(crate) mod gaps;
+mod load;
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, TransferError, Window};
+
+use crate::Result;
+use crate::layout::{Assignments, ChainHeader, Manifest, SegmentName};
+
+/// Every backup and every chain in `chains` has a history, either its own or one from `history::infer`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalog {
+    /// Oldest first.
+    pub backups: Vec<Backup>,
+    pub chains: Vec<Chain>,
+    pub orphans: Vec<Orphan>,
+    pub unreadable: Vec<Unreadable>,
+    /// The objects in backup directories that no manifest refers to, with their modification times.
+    pub unreferenced: Vec<(String, Timestamp)>,
+    /// The stored assignments by path.
+    pub assignments: BTreeMap<String, Assignments>,
+    /// The assignments that are not stored yet.
+    pub inferred: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Backup {
+    pub manifest: Manifest,
+    /// The snapshot exists and has the recorded size.
+    pub intact: bool,
+    /// When the manifest was written, by the store's clock and in whole seconds.
+    pub modified: Timestamp,
+}
+
+impl Backup {
+    pub(crate) fn info(&self) -> &BackupInfo {
+        &self.manifest.info
+    }
+
+    pub(crate) fn belongs_to(&self, schedule: &str) -> bool {
+        self.info().schedule.as_deref() == Some(schedule)
+    }
+
+    /// Returns whether a restore may choose it, and whether retention counts it.
+    pub(crate) fn is_good(&self) -> bool {
+        self.intact && self.info().suspect.is_none()
+    }
+
+    /// Returns the recorded time, unless the store shows that the clock was ahead.
+    pub(crate) fn time(&self) -> Timestamp {
+        self.info()
+            .time
+            .min(self.modified.saturating_add(SignedDuration::from_secs(1)).unwrap_or(Timestamp::MAX))
+    }
+}
+
+/// A backup whose manifest is damaged, from a newer release, or not served by the store.
+#[derive(Clone, Debug)]
+pub(crate) struct Unreadable {
+    pub name: String,
+    pub time: Timestamp,
+    /// The file name of its snapshot, if there is one.
+    pub snapshot: Option<String>,
+    pub error: TransferError,
+}
+
+/// A chain whose history is unknown. Nothing can be restored from it, but it may show that newer data existed.
+#[derive(Clone, Debug)]
+pub(crate) struct Orphan {
+    pub chain: Chain,
+    /// Why the header is unknown. Without an error, the chain is waiting for its first base backup.
+    pub error: Option<TransferError>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Chain {
+    pub id: String,
+    pub header: ChainHeader,
+    /// Sorted. The segments of concurrent archivers overlap.
+    pub segments: Vec<SegmentName>,
+    /// What each archiver recorded for itself.
+    pub gaps: Vec<Gap>,
+}
+
+impl Chain {
+    pub(crate) fn new(id: String, header: ChainHeader) -> Chain {
+        Chain { id, header, segments: Vec::new(), gaps: Vec::new() }
+    }
+
+    pub(crate) fn end_time(&self) -> Timestamp {
+        self.segments.iter().map(|segment| segment.time).max().unwrap_or(self.header.start_time)
+    }
+
+    pub(crate) fn last_segment(&self) -> Option<SegmentName> {
+        self.segments.iter().copied().max_by_key(|segment| (segment.last, segment.time))
+    }
+
+    /// Returns 0 if the chain has no segment.
+    pub(crate) fn last_revision(&self) -> i64 {
+        self.segments.iter().map(|segment| segment.last).max().unwrap_or(0)
+    }
+
+    /// Returns the runs of consecutive revisions. There are several only if segments were lost.
+    pub(crate) fn spans(&self) -> Vec<Span<'_>> {
+        let mut spans: Vec<Span<'_>> = Vec::new();
+        for &SegmentName { after, last, time } in &self.segments {
+            match spans.last_mut().filter(|span| after <= span.last) {
+                Some(span) => (span.last, span.end_time) = (span.last.max(last), span.end_time.max(time)),
+                None => spans.push(Span { chain: self, after, last, end_time: time }),
+            }
+        }
+        spans
+    }
+}
+
+/// The revisions `after + 1` to `last` of a chain, all of which are in the store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span<'a> {
+    pub chain: &'a Chain,
+    pub after: i64,
+    pub last: i64,
+    pub end_time: Timestamp,
+}
+
+impl<'a> Span<'a> {
+    pub(crate) fn segments(&self) -> &'a [SegmentName] {
+        let all = &self.chain.segments;
+        let start = all.partition_point(|segment| segment.after < self.after);
+        &all[start..all.partition_point(|segment| segment.after <= self.last)]
+    }
+
+    /// Returns what can be restored by replaying this span onto `base`.
+    pub(crate) fn window_from(&self, base: &Backup) -> Option<Window> {
+        let (info, header) = (base.info(), &self.chain.header);
+        let is_within = self.after <= base.manifest.min_revision && info.revision <= self.last;
+        // Kvorum 0.2 compared no digests, so only the time shows that its backup is from the chain's cluster.
+        let is_proven =
+            base.manifest.samples.is_some() || (header.start_time..=self.end_time).contains(&info.time);
+        (base.intact && is_within && is_proven && info.history == header.history).then(|| Window {
+            start_revision: info.revision,
+            start_time: base.time().max(header.start_time).min(self.end_time),
+            end_revision: self.last,
+            end_time: self.end_time,
+        })
+    }
+}
+
+impl Catalog {
+    pub(crate) fn chain(&self, id: &str) -> Option<&Chain> {
+        self.chains.iter().find(|chain| chain.id == id)
+    }
+
+    pub(crate) fn highest_revision(&self) -> i64 {
+        let chains = self.chains.iter().chain(self.orphans.iter().map(|orphan| &orphan.chain));
+        let saved = self.backups.iter().map(|backup| backup.info().revision);
+        saved.chain(chains.map(Chain::last_revision)).max().unwrap_or(0)
+    }
+
+    pub(crate) fn backup(&self, name: &str) -> Result<&Backup> {
+        let found = self.backups.iter().find(|backup| backup.info().name == name);
+        found.ok_or_else(|| match self.unreadable.iter().find(|entry| entry.name == name) {
+            Some(entry) => entry.error.clone(),
+            None => Reason::BackupNotFound
+                .error(format!("the store has no backup {name:?}; `kvorumctl backup list` shows the names")),
+        })
+    }
+
+    /// Returns the errors of the documents that cannot be read.
+    pub(crate) fn errors(&self) -> impl Iterator<Item = &TransferError> {
+        let chains = self.orphans.iter().filter_map(|orphan| orphan.error.as_ref());
+        self.unreadable.iter().map(|entry| &entry.error).chain(chains)
+    }
+}

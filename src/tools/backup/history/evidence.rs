@@ -1,0 +1,86 @@
+//! Reads the samples with which a new snapshot is compared.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use kvorum_core::types::Revision;
+use kvorum_proto::mvccpb::event::EventType;
+use kvorum_snapshot::StoredRecord;
+use prost::Message;
+
+use super::identify::{Candidate, Source};
+use super::samples::Sampler;
+use super::{Histories, History};
+use crate::archive::segment::{self, Segment};
+use crate::catalog::{Backup, Catalog};
+use crate::layout::Sample;
+use crate::snapshot_file::SnapshotFile;
+use crate::{Result, Store};
+
+/// More than one, because a segment may have only deletes.
+const SEGMENTS_SAMPLED: usize = 3;
+
+/// Returns the samples of each candidate by history ID: those of its newest backup and of the end of its archive.
+pub(crate) async fn read_samples(
+    store: &Store,
+    catalog: &Catalog,
+    source: &Source<'_>,
+    scratch: &Path,
+) -> Result<BTreeMap<String, Vec<Sample>>> {
+    let histories = Histories::of(catalog);
+    let candidates = source.candidates(&histories);
+    let mut own =
+        candidates.iter().filter(|candidate| candidate.is_same).filter_map(|candidate| candidate.backup);
+    // Backups of Kvorum 0.2 must be downloaded, which is needed only until the cluster has one with samples.
+    let may_download = !own.any(|backup| backup.manifest.samples.is_some());
+    let mut found = BTreeMap::new();
+    for Candidate { history, backup, is_same } in candidates {
+        let mut samples = match backup {
+            Some(Backup { manifest, .. }) if manifest.samples.is_none() && may_download => {
+                let scan = SnapshotFile::scan_backup(store, manifest, &[], scratch, &crate::silent()).await;
+                unless_damaged(scan)?.unwrap_or_default().samples
+            }
+            backup => backup.and_then(|backup| backup.manifest.samples.clone()).unwrap_or_default(),
+        };
+        if is_same {
+            samples.extend(sample_archive(store, history).await?);
+        }
+        found.insert(history.id.to_owned(), samples);
+    }
+    Ok(found)
+}
+
+async fn sample_archive(store: &Store, history: &History<'_>) -> Result<Vec<Sample>> {
+    let Some(span) = history.spans().pop() else { return Ok(Vec::new()) };
+    let mut samples = Vec::new();
+    for name in span.segments().iter().rev().filter(|name| !name.is_heartbeat()).take(SEGMENTS_SAMPLED) {
+        let segment = unless_damaged(segment::read(store, &span.chain.id, *name).await)?;
+        samples.extend(segment.iter().flat_map(sample_segment));
+    }
+    Ok(samples)
+}
+
+/// A put event has the same bytes as its record in a snapshot.
+fn sample_segment(segment: &Segment) -> Vec<Sample> {
+    let mut sampler = Sampler::new([]);
+    for record in &segment.records {
+        for (sub, event) in (0..).zip(&record.events).filter(|(_, event)| event.r#type() == EventType::Put) {
+            let body = event.kv.as_ref().map(Message::encode_to_vec).unwrap_or_default();
+            sampler.visit(StoredRecord {
+                main: Revision(record.revision),
+                sub,
+                is_tombstone: false,
+                body: &body,
+            });
+        }
+    }
+    sampler.finish(0, 0).samples
+}
+
+/// A damaged object shows nothing, but one that is only unavailable might.
+fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.reason.is_transient() => Err(error),
+        result => Ok(result.ok()),
+    }
+}

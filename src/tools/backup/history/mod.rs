@@ -1,0 +1,204 @@
+//! A *history* is one sequence of revisions, in which a revision always has the same contents. Every backup and chain
+//! belongs to one, so revisions can order them and a clock need not.
+//!
+//! `identify` finds the history of a new backup by comparing `samples` of its records with the store's `evidence`.
+//! `infer` and `audit` do that for the objects of Kvorum 0.2, which name none.
+//!
+//! A restored, migrated or recovered cluster starts a new history that *continues* the old one. If the old one gains
+//! revisions afterwards, both clusters were alive, and the two count as unrelated.
+
+pub(crate) mod audit;
+pub(crate) mod evidence;
+pub(crate) mod identify;
+pub(crate) mod infer;
+pub(crate) mod samples;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use kvorum_core::transfer::{Gap, HistorySummary, UnrelatedHistories, Window};
+
+use crate::catalog::{Backup, Catalog, Chain, Span, gaps};
+use crate::layout::{Ancestor, Timeline};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History<'a> {
+    pub id: &'a str,
+    /// In order of revision, and then of time.
+    pub backups: Vec<&'a Backup>,
+    pub chains: Vec<&'a Chain>,
+}
+
+impl<'a> History<'a> {
+    /// Drops the manual backups, and the backups and chains of other schedules. Returns `None` if nothing is left.
+    pub(crate) fn of_schedule(&self, schedule: Option<&str>) -> Option<History<'a>> {
+        let mut history = self.clone();
+        if let Some(schedule) = schedule {
+            history.backups.retain(|backup| backup.belongs_to(schedule));
+            history.chains.retain(|chain| chain.header.schedule == schedule);
+        }
+        (!history.backups.is_empty() || !history.chains.is_empty()).then_some(history)
+    }
+
+    pub(crate) fn timelines(&self) -> impl Iterator<Item = Timeline> {
+        let saved = self.backups.iter().map(|backup| backup.manifest.timeline());
+        saved.chain(self.chains.iter().map(|chain| chain.header.timeline.clone()))
+    }
+
+    /// Includes the incarnation if any backup or chain has it.
+    pub(crate) fn timeline(&self) -> Timeline {
+        self.timelines().max_by_key(|timeline| timeline.incarnation.len()).unwrap_or_default()
+    }
+
+    /// Returns the revision and time at which each backup was taken, and each segment ended.
+    fn points(&self) -> impl Iterator<Item = (i64, Timestamp)> {
+        let segments = self.chains.iter().flat_map(|chain| &chain.segments);
+        let saved = self.backups.iter().map(|backup| (backup.info().revision, backup.time()));
+        saved.chain(segments.map(|segment| (segment.last, segment.time)))
+    }
+
+    /// Returns the first and last revision and time that the store has, whether or not they can be restored.
+    pub(crate) fn extent(&self) -> Window {
+        let start_revision = self.points().map(|(revision, _)| revision).min().unwrap_or_default();
+        let start_time = self.points().map(|(_, time)| time).min().unwrap_or_default();
+        let end_time = self.points().map(|(_, time)| time).max().unwrap_or_default();
+        let end_revision = self.summary().revision;
+        Window { start_revision, start_time, end_revision, end_time }
+    }
+
+    pub(crate) fn summary(&self) -> HistorySummary {
+        let (revision, time) = self.points().max().unwrap_or_default();
+        let snapshot_bytes = self.backups.last().map_or(0, |backup| backup.info().snapshot_bytes);
+        HistorySummary { id: self.id.to_owned(), revision, time, snapshot_bytes }
+    }
+
+    pub(crate) fn ancestors(&self) -> BTreeSet<&'a Ancestor> {
+        self.backups.iter().flat_map(|backup| &backup.manifest.continues).collect()
+    }
+
+    /// Returns the spans of all chains. The one that reaches furthest comes last.
+    pub(crate) fn spans(&self) -> Vec<Span<'a>> {
+        let mut spans: Vec<_> = self.chains.iter().flat_map(|chain| chain.spans()).collect();
+        spans.sort_by_key(|span| (span.last, span.end_time));
+        spans
+    }
+
+    /// Returns the base backups of a span, oldest first. Only those of its schedule count, because retention
+    /// keeps segments for no others.
+    pub(crate) fn bases(&self, span: Span<'a>) -> impl DoubleEndedIterator<Item = (&'a Backup, Window)> {
+        let schedule = &span.chain.header.schedule;
+        let own = self.backups.iter().filter(move |backup| backup.belongs_to(schedule) && backup.is_good());
+        own.filter_map(move |&backup| Some((backup, span.window_from(backup)?)))
+    }
+
+    /// Returns what a span can restore, and the gaps in it.
+    pub(crate) fn window(&self, span: Span<'a>) -> Option<(Window, Vec<Gap>)> {
+        let (_, window) = self.bases(span).next()?;
+        let repeated = self.repeated_times().into_iter();
+        let repeated =
+            repeated.filter(|gap| window.start_time < gap.end_time && gap.start_time < window.end_time);
+        Some((window, gaps::merge(repeated.chain(gaps::within(span.chain, &window)))))
+    }
+
+    /// Returns the periods that two chains claim for different revisions, because a clock was set back.
+    pub(crate) fn repeated_times(&self) -> Vec<Gap> {
+        let overlap = |chain: &&Chain| {
+            let (start_time, end_time) = (chain.header.start_time, chain.header.clock_set_back_from?);
+            let earlier =
+                self.chains.iter().find(|other| other.id != chain.id && other.end_time() >= end_time)?;
+            let revision_at = |chain: &Chain, time| {
+                let past = chain.segments.iter().filter(|segment| segment.time <= time);
+                past.map(|segment| segment.last).max().or(chain.segments.first().map(|segment| segment.after))
+            };
+            let (start_revision, end_revision) =
+                (revision_at(earlier, start_time)?, revision_at(chain, end_time)?);
+            Some(Gap { start_time, end_time, start_revision, end_revision })
+        };
+        self.chains.iter().filter_map(overlap).collect()
+    }
+
+    /// Returns when the store first had the history's last revision.
+    fn last_write_time(&self) -> Timestamp {
+        self.points().min_by_key(|&(revision, time)| (Reverse(revision), time)).unwrap_or_default().1
+    }
+}
+
+/// The histories of a catalog, and how they are related.
+pub(crate) struct Histories<'a>(BTreeMap<&'a str, History<'a>>);
+
+impl<'a> Histories<'a> {
+    pub(crate) fn of(catalog: &'a Catalog) -> Self {
+        let mut all = BTreeMap::<&str, History<'_>>::new();
+        for backup in &catalog.backups {
+            all.entry(&backup.info().history).or_default().backups.push(backup);
+        }
+        for chain in catalog.chains.iter().filter(|chain| !chain.segments.is_empty()) {
+            all.entry(&chain.header.history).or_default().chains.push(chain);
+        }
+        for (id, history) in &mut all {
+            history.id = id;
+            history.backups.sort_by_key(|backup| (backup.info().revision, backup.time()));
+        }
+        Self(all)
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<&History<'a>> {
+        self.0.get(id)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &History<'a>> {
+        self.0.values()
+    }
+
+    /// Returns the IDs of the histories that `id` continues, directly or not.
+    pub(crate) fn continued_by(&self, id: &str) -> BTreeSet<&'a str> {
+        let (mut found, mut open) = (BTreeSet::new(), Vec::from_iter(self.get(id)));
+        while let Some(child) = open.pop() {
+            let recorded = child.ancestors().into_iter().filter_map(|ancestor| {
+                self.get(&ancestor.history)
+                    .filter(|parent| parent.summary().revision <= ancestor.seen_revision)
+            });
+            let parents = recorded.chain(self.recovered_by(child));
+            open.extend(parents.filter(|parent| parent.id != id && found.insert(parent.id)));
+        }
+        found
+    }
+
+    /// Returns the history that a quorum-loss recovery ended. Its last writes may have been lost, so times decide
+    /// whether it lived on.
+    fn recovered_by(&self, child: &History<'a>) -> Option<&History<'a>> {
+        let recoveries = |timeline: &Timeline| timeline.epoch.split('-').next()?.parse::<u64>().ok();
+        let own = child.timeline();
+        let count = recoveries(&own).filter(|count| *count > 0)?;
+        let start = child.extent().start_time;
+        let earlier = self.iter().filter(|parent| {
+            let timeline = parent.timeline();
+            timeline.cluster_id == own.cluster_id
+                && (timeline.incarnation.is_empty() || timeline.incarnation == own.incarnation)
+                && recoveries(&timeline).is_some_and(|earlier| earlier < count)
+                && parent.last_write_time() <= start
+        });
+        earlier.max_by_key(|parent| parent.last_write_time())
+    }
+
+    /// Returns those of `candidates` that no other candidate continues.
+    pub(crate) fn newest_of(&self, mut candidates: Vec<History<'a>>) -> Vec<History<'a>> {
+        let continued: BTreeSet<_> =
+            candidates.iter().flat_map(|history| self.continued_by(history.id)).collect();
+        if candidates.iter().any(|history| !continued.contains(history.id)) {
+            candidates.retain(|history| !continued.contains(history.id));
+        }
+        candidates
+    }
+
+    pub(crate) fn unrelated_to(&self, id: &str) -> UnrelatedHistories {
+        let continued = self.continued_by(id);
+        let others = self.iter().filter(|history| history.id != id && !continued.contains(history.id));
+        let mut listed: Vec<_> = others.map(History::summary).collect();
+        listed.sort_by_key(|summary| Reverse(summary.time));
+        let count = listed.len();
+        listed.truncate(UnrelatedHistories::LISTED_MAX);
+        UnrelatedHistories { listed, count }
+    }
+}

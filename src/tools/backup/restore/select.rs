@@ -1,0 +1,168 @@
+//! Chooses the history to restore, and refuses if the store leaves a doubt.
+
+use jiff::Timestamp;
+use kvorum_core::transfer::{FailureReason as Reason, HistorySummary, TransferError};
+
+use super::Selection;
+use super::plan::Target;
+use crate::Result;
+use crate::catalog::{Catalog, Orphan, Unreadable};
+use crate::history::{Histories, History};
+use crate::layout::{self, Ancestor};
+
+/// More would not fit in a message.
+const LISTED_MAX: usize = 8;
+
+/// Returns the selected schedule's part of the one history that qualifies.
+pub(crate) fn history<'a>(catalog: &'a Catalog, selection: &Selection) -> Result<History<'a>> {
+    let histories = Histories::of(catalog);
+    let mut candidates: Vec<_> =
+        histories.iter().filter_map(|history| history.of_schedule(selection.schedule.as_deref())).collect();
+    if let Some(id) = &selection.history {
+        let known = describe(&candidates);
+        candidates.retain(|history| history.id == id);
+        if candidates.is_empty() {
+            return Err(
+                Reason::BackupNotFound.error(format!("the store has no history {id}; it has {known}"))
+            );
+        }
+    }
+    if let Some(name) = &selection.backup {
+        let backup = catalog.backup(name)?;
+        let found = candidates.into_iter().find(|history| history.backups.contains(&backup));
+        return found.ok_or_else(|| {
+            Reason::BackupNotFound.error(format!("backup {name} is not of the selected schedule or history"))
+        });
+    }
+    if candidates.is_empty() {
+        let message = "the store has no backups; check its URL and the schedule";
+        return Err(catalog
+            .errors()
+            .next()
+            .cloned()
+            .unwrap_or_else(|| Reason::BackupNotFound.error(message)));
+    }
+    match <[_; 1]>::try_from(narrow(&histories, candidates, selection.target)) {
+        Ok([history]) => Ok(history),
+        Err(candidates) => Err(Reason::AmbiguousHistory.error(format!(
+            "{} is ambiguous, because the store has data of {} unrelated clusters. Select one with --history, or \
+             restore.history in a KvorumCluster: {}",
+            selection.target,
+            candidates.len(),
+            describe(&candidates)
+        ))),
+    }
+}
+
+fn narrow<'a>(histories: &Histories<'a>, candidates: Vec<History<'a>>, target: Target) -> Vec<History<'a>> {
+    let (qualified, others): (Vec<_>, Vec<_>) =
+        candidates.into_iter().partition(|history| target.is_within(&history.extent()));
+    if qualified.is_empty() {
+        // The plan then fails with the windows of this history.
+        return Vec::from_iter(others.into_iter().max_by_key(|history| history.summary().time));
+    }
+    let Target::Revision(revision) = target else { return histories.newest_of(qualified) };
+    // Up to the fork, a history has the revisions of its ancestor.
+    let is_copy = |history: &&History<'_>| {
+        let is_shared = |ancestor: &&Ancestor| {
+            revision <= ancestor.revision && qualified.iter().any(|other| other.id == ancestor.history)
+        };
+        history.ancestors().iter().any(is_shared)
+    };
+    let originals: Vec<_> = qualified.iter().filter(|history| !is_copy(history)).cloned().collect();
+    if originals.is_empty() { qualified } else { originals }
+}
+
+fn describe(histories: &[History<'_>]) -> String {
+    let mut summaries: Vec<_> = histories.iter().map(History::summary).collect();
+    summaries.sort_by_key(|summary| std::cmp::Reverse(summary.time));
+    let describe = |HistorySummary { id, revision, time, snapshot_bytes }: &HistorySummary| {
+        format!("{id} (revision {revision} at {time:.0}, {snapshot_bytes} bytes)")
+    };
+    let listed: Vec<_> = summaries.iter().take(LISTED_MAX).map(describe).collect();
+    if listed.is_empty() { "none".to_owned() } else { listed.join(", ") }
+}
+
+/// Keeps a request for the latest point from passing over a backup that cannot be read.
+pub(super) fn check_backups(catalog: &Catalog, history: &History<'_>, selection: &Selection) -> Result<()> {
+    let histories = Histories::of(catalog);
+    catalog
+        .unreadable
+        .iter()
+        .find_map(|entry| doubt_backup(entry, &histories, history, selection))
+        .map_or(Ok(()), Err)
+}
+
+/// Does the same for a chain that has no header or no base.
+pub(super) fn check_chains(catalog: &Catalog, history: &History<'_>, selection: &Selection) -> Result<()> {
+    catalog.orphans.iter().find_map(|orphan| doubt_chain(orphan, history, selection)).map_or(Ok(()), Err)
+}
+
+fn doubt_backup(
+    entry: &Unreadable,
+    histories: &Histories<'_>,
+    history: &History<'_>,
+    selection: &Selection,
+) -> Option<TransferError> {
+    let Unreadable { time, snapshot, error, .. } = entry;
+    let is_from = |history: &History<'_>| {
+        let found: Option<Vec<bool>> = history
+            .timelines()
+            .map(|timeline| layout::is_snapshot_from(snapshot.as_ref()?, &timeline))
+            .collect();
+        found.map(|found| found.contains(&true))
+    };
+    if selection
+        .schedule
+        .as_ref()
+        .zip(snapshot.as_ref())
+        .is_some_and(|(own, file)| !layout::is_snapshot_of(file, own))
+    {
+        return None;
+    }
+    if is_from(history) == Some(false) && selection.history.is_some() {
+        return None;
+    }
+    let problem = if is_not_before(*time, history.summary().time) {
+        "It may be the newest data; name a backup to skip it"
+    } else if histories.iter().all(|history| is_from(history) == Some(false)) {
+        "It is from another cluster; name a backup or a history to skip it"
+    } else {
+        return None;
+    };
+    Some(error.reason.error(format!("{error}. {problem}")))
+}
+
+fn doubt_chain(orphan: &Orphan, history: &History<'_>, selection: &Selection) -> Option<TransferError> {
+    let Orphan { chain, error } = orphan;
+    let (last, own) = (chain.last_revision(), history.extent());
+    // Another cluster matters only if it wrote last, and the user has not chosen.
+    let is_rival = selection.history.is_none() && last > 1 && chain.end_time() >= own.end_time;
+    let is_doubt = match error {
+        None if selection.schedule.as_ref().is_some_and(|schedule| *schedule != chain.header.schedule) => {
+            false
+        }
+        None if history.timeline().may_equal(&chain.header.timeline) => last > own.end_revision,
+        None => is_rival,
+        Some(_) if last > own.end_revision => {
+            selection.history.is_none() || chain.end_time() >= own.start_time
+        }
+        Some(_) => is_rival && last < own.end_revision,
+    };
+    let cause = error.clone().unwrap_or_else(|| Reason::BackupCorrupt.error("it has no base backup"));
+    is_doubt.then(|| {
+        cause.reason.error(format!(
+            "chain {} reaches revision {last} at {:.0}, but cannot be restored: {cause}. Restore history {} to \
+             revision {} to accept its loss",
+            chain.id,
+            chain.end_time(),
+            history.id,
+            own.end_revision
+        ))
+    })
+}
+
+/// Modification times have whole seconds.
+fn is_not_before(modified: Timestamp, time: Timestamp) -> bool {
+    modified.as_second() >= time.as_second()
+}

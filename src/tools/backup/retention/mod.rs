@@ -1,0 +1,136 @@
+//! Deletes a schedule's old backups, and the archive segments that only they need.
+//!
+//! `plan` decides for one history and those that it continues. Before anything is deleted, the backup that remains
+//! must have been verified, and backups of Kvorum 0.2 must be shown to belong to the history.
+
+mod age;
+pub(crate) mod plan;
+
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kvorum_core::transfer::{FailureReason as Reason, PruneResult, UnrelatedHistories};
+
+use crate::catalog::Catalog;
+use crate::history::{Histories, audit, infer};
+use crate::layout::{self, ChainHeader, Manifest};
+use crate::snapshot_file::SnapshotFile;
+use crate::{Result, Store};
+use plan::Deletions;
+pub(crate) use plan::Scope;
+
+/// A backup is kept if either rule keeps it.
+#[derive(Clone, Debug)]
+pub struct Retention {
+    pub schedule: String,
+    pub keep_last: NonZeroUsize,
+    pub keep_within: Duration,
+}
+
+pub struct PruneOptions {
+    pub retention: Retention,
+    /// By default, the one that the schedule wrote last.
+    pub history: Option<String>,
+    pub dry_run: bool,
+    pub scratch_dir: PathBuf,
+}
+
+#[derive(Debug, Default)]
+pub struct Pruned {
+    pub result: PruneResult,
+    /// The names of the deleted backups.
+    pub names: Vec<String>,
+    /// The histories that were left alone.
+    pub unrelated: UnrelatedHistories,
+}
+
+pub async fn prune(store: &Store, options: &PruneOptions) -> Result<Pruned> {
+    let PruneOptions { retention, history, dry_run, scratch_dir } = options;
+    let catalog = audit::load_catalog(store, scratch_dir).await?;
+    let history = plan::current_history(&catalog, &retention.schedule, history.as_deref())?;
+    let pruning = Pruning { store, retention, scratch: scratch_dir, dry_run: *dry_run };
+    pruning.run(catalog, Scope { history: &history, saved: None }).await
+}
+
+/// Deletes every backup and chain of a history, or one chain that belongs to none.
+pub async fn delete_history(store: &Store, id: &str, dry_run: bool, scratch: &Path) -> Result<Pruned> {
+    let catalog = audit::load_catalog(store, scratch).await?;
+    let deletions = plan::whole_history(&catalog, id).ok_or_else(|| {
+        Reason::BackupNotFound
+            .error(format!("the store has no history {id:?}; `kvorumctl backup list` shows the IDs"))
+    })?;
+    if !dry_run {
+        delete(store, &catalog, &deletions).await?;
+    }
+    Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, ..Default::default() })
+}
+
+pub(crate) struct Pruning<'a> {
+    pub store: &'a Store,
+    pub retention: &'a Retention,
+    pub scratch: &'a Path,
+    pub dry_run: bool,
+}
+
+impl Pruning<'_> {
+    pub(crate) async fn run(&self, mut catalog: Catalog, scope: Scope<'_>) -> Result<Pruned> {
+        let (now, mut verified) = (Timestamp::now(), BTreeSet::from_iter(scope.saved.map(str::to_owned)));
+        // Each round verifies a backup or splits a history, so the plan settles.
+        loop {
+            let deletions = plan::plan(&catalog, self.retention, scope, now);
+            let unverified = deletions.survivors.iter().find(|backup| !verified.contains(&backup.info.name));
+            if let Some(manifest) = unverified.copied().cloned() {
+                self.verify(&mut catalog, &manifest).await?;
+                verified.insert(manifest.info.name);
+                continue;
+            }
+            let names = deletions.names();
+            if !audit::check_before_deleting(self.store, &mut catalog, &names, self.scratch).await? {
+                break;
+            }
+        }
+        let deletions = plan::plan(&catalog, self.retention, scope, now);
+        if !self.dry_run {
+            delete(self.store, &catalog, &deletions).await?;
+        }
+        let unrelated = Histories::of(&catalog).unrelated_to(scope.history);
+        Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, unrelated })
+    }
+
+    /// Marks the backup as damaged if it cannot be restored.
+    async fn verify(&self, catalog: &mut Catalog, manifest: &Manifest) -> Result<()> {
+        match SnapshotFile::scan_backup(self.store, manifest, &[], self.scratch, &crate::silent()).await {
+            Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
+                return Err(error);
+            }
+            Err(_) => {
+                let damaged = catalog.backups.iter_mut().filter(|backup| backup.manifest == *manifest);
+                damaged.for_each(|backup| backup.intact = false);
+            }
+            Ok(_) => {}
+        }
+        Ok(())
+    }
+}
+
+async fn delete(store: &Store, catalog: &Catalog, deletions: &Deletions<'_>) -> Result<()> {
+    let Deletions { backups, segments, gaps, chains, abandoned, .. } = deletions;
+    let persisted = infer::persist(store, catalog).await;
+    let is_full = persisted.as_ref().is_err_and(|error| error.reason == Reason::StoreFull);
+    if !is_full {
+        persisted?;
+    }
+    // In this order, an interruption leaves no manifest without its data and nothing without an owner.
+    store.delete(backups.iter().map(|backup| Manifest::path(&backup.info.name))).await?;
+    store.delete(backups.iter().map(|backup| backup.snapshot_path())).await?;
+    for batch in segments.chunks(10_000) {
+        store.delete(batch.iter().map(|(chain, segment)| segment.path(chain))).await?;
+    }
+    store.delete(gaps.iter().map(|(chain, gap)| layout::gap_path(chain, gap))).await?;
+    store.delete(chains.iter().map(|chain| ChainHeader::path(chain))).await?;
+    store.delete(abandoned.iter().map(|&path| path.to_owned())).await?;
+    if is_full { infer::persist(store, catalog).await } else { Ok(()) }
+}

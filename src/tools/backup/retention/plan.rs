@@ -1,0 +1,237 @@
+//! Decides what retention deletes. Each history is counted by itself, in order of revision.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kvorum_core::transfer::{FailureReason as Reason, Gap, PruneResult};
+
+use super::Retention;
+use super::age::{self, before};
+use crate::Result;
+use crate::catalog::{Backup, Catalog, Chain};
+use crate::history::{Histories, History};
+use crate::layout::{self, ChainHeader, Manifest, SegmentName};
+
+/// A chain that was extended this recently may still be in use. It is twice the longest flush interval.
+const ACTIVE_CHAIN_AGE: Duration = Duration::from_hours(2);
+/// A snapshot that has had no manifest for this long was left by a crash.
+const ABANDONED_SNAPSHOT_AGE: Duration = Duration::from_hours(24);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scope<'a> {
+    /// Retention applies to this history and to those that it continues.
+    pub history: &'a str,
+    /// The name of the backup that was just saved.
+    pub saved: Option<&'a str>,
+}
+
+/// What to delete.
+#[derive(Debug, Default)]
+pub(crate) struct Deletions<'a> {
+    pub backups: Vec<&'a Manifest>,
+    pub segments: Vec<(&'a str, SegmentName)>,
+    pub gaps: Vec<(&'a str, Gap)>,
+    pub chains: Vec<&'a str>,
+    /// The paths of objects that nothing refers to.
+    pub abandoned: Vec<&'a str>,
+    /// The last good backup of each history that loses something. The plan is valid only if they are restorable.
+    pub survivors: Vec<&'a Manifest>,
+    pub result: PruneResult,
+}
+
+/// Returns the selected history, or else the one that the schedule wrote last by both its clock and the store's.
+pub(super) fn current_history(catalog: &Catalog, schedule: &str, selected: Option<&str>) -> Result<String> {
+    let histories = Histories::of(catalog);
+    let own: Vec<_> = histories.iter().filter_map(|history| history.of_schedule(Some(schedule))).collect();
+    if let Some(id) = selected {
+        let message =
+            format!("--history={id}: schedule {schedule} has no such history; see `kvorumctl backup list`");
+        let found = own.iter().find(|history| history.id == id);
+        return found.map(|_| id.to_owned()).ok_or_else(|| Reason::BackupNotFound.error(message));
+    }
+    let mut candidates = histories.newest_of(own);
+    let times = |history: &History<'_>| {
+        let last = history.backups.last();
+        last.map_or((Timestamp::MIN, Timestamp::MIN), |backup| (backup.info().time, backup.modified))
+    };
+    candidates.sort_by_key(times);
+    let Some(last) = candidates.pop() else { return Ok(String::new()) };
+    if candidates.iter().any(|other| times(other).1 > times(&last).1) {
+        return Err(Reason::AmbiguousHistory.error(format!(
+            "schedule {schedule} has unrelated histories, and the clocks do not show which is current; select one \
+             with --history"
+        )));
+    }
+    Ok(last.id.to_owned())
+}
+
+pub(crate) fn plan<'a>(
+    catalog: &'a Catalog,
+    retention: &Retention,
+    scope: Scope<'_>,
+    now: Timestamp,
+) -> Deletions<'a> {
+    let (histories, schedule) = (Histories::of(catalog), retention.schedule.as_str());
+    let mut deletions = Deletions::default();
+    let continued = histories.continued_by(scope.history);
+    for history in
+        histories.iter().filter(|history| history.id == scope.history || continued.contains(history.id))
+    {
+        let Some(history) = history.of_schedule(Some(schedule)) else { continue };
+        let kept = deletions.prune(catalog, &history, retention, scope.saved, now);
+        if history.id == scope.history {
+            deletions.result.oldest_kept = kept.iter().map(|backup| backup.info().time).min();
+        }
+    }
+    let own = || catalog.backups.iter().filter(|backup| backup.belongs_to(schedule));
+    if own().any(Backup::is_good) {
+        // After a save, the age counts from the backup before it, so one wrong clock cannot expire a running upload.
+        let earlier = own().filter(|backup| Some(backup.info().name.as_str()) != scope.saved);
+        let last_save = earlier.map(|backup| backup.modified).max().unwrap_or(Timestamp::MIN);
+        deletions.sweep(catalog, schedule, if scope.saved.is_some() { last_save.min(now) } else { now });
+    }
+    deletions.count(own().count())
+}
+
+/// Returns `None` if the ID is neither a history's nor that of a chain without one.
+pub(super) fn whole_history<'a>(catalog: &'a Catalog, id: &str) -> Option<Deletions<'a>> {
+    let backups = catalog.backups.iter().filter(|backup| backup.info().history == id);
+    let mut deletions =
+        Deletions { backups: backups.map(|backup| &backup.manifest).collect(), ..Default::default() };
+    let orphans = catalog.orphans.iter().map(|orphan| &orphan.chain).filter(|chain| chain.id == id);
+    for chain in catalog.chains.iter().filter(|chain| chain.header.history == id).chain(orphans) {
+        deletions.delete_chain(chain);
+    }
+    (!deletions.backups.is_empty() || !deletions.chains.is_empty())
+        .then(|| deletions.count(catalog.backups.len()))
+}
+
+/// Returns the backups to keep, and the time before which an ended chain is obsolete.
+fn keep<'a>(
+    history: &History<'a>,
+    retention: &Retention,
+    saved: Option<&str>,
+    now: Timestamp,
+) -> (Vec<&'a Backup>, Timestamp) {
+    let backups = &history.backups;
+    let births = age::birth_times(backups, now);
+    let has_age = !retention.keep_within.is_zero();
+    let cutoff = if has_age { age::cutoff(&births, retention.keep_within, now) } else { Timestamp::MAX };
+    let is_young = |index: usize| births[index] >= cutoff;
+    let recent = cutoff.min(age::cutoff(&births, ACTIVE_CHAIN_AGE, now));
+
+    let good = (0..backups.len()).rev().filter(|index| backups[*index].is_good());
+    // Without a good backup, everything is kept.
+    let by_count = good.take(retention.keep_last.get()).min().unwrap_or(0);
+    let last_saved =
+        backups.iter().rfind(|backup| backup.is_good()).map_or(0, |backup| backup.info().revision);
+    let mut needed = BTreeSet::from_iter(saved);
+    for span in history.spans().into_iter().filter(|span| span.end_time >= recent || span.last > last_saved) {
+        // A restore to the cutoff starts from the last base before it.
+        let is_old =
+            |base: &Backup| backups.iter().position(|other| *other == base).is_some_and(|at| !is_young(at));
+        needed.extend(
+            history.bases(span).rfind(|(base, _)| is_old(base)).map(|(base, _)| base.info().name.as_str()),
+        );
+    }
+    let is_kept = |index: &usize| {
+        *index >= by_count || is_young(*index) || needed.contains(backups[*index].info().name.as_str())
+    };
+    ((0..backups.len()).filter(is_kept).map(|index| backups[index]).collect(), recent)
+}
+
+impl<'a> Deletions<'a> {
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.backups.iter().map(|backup| backup.info.name.clone()).collect()
+    }
+
+    /// Returns the backups that the history keeps.
+    fn prune(
+        &mut self,
+        catalog: &'a Catalog,
+        history: &History<'a>,
+        retention: &Retention,
+        saved: Option<&str>,
+        now: Timestamp,
+    ) -> Vec<&'a Backup> {
+        let (kept, recent) = keep(history, retention, saved, now);
+        let Some(last) = kept.iter().rfind(|backup| backup.is_good()) else { return kept };
+        let count_before = self.backups.len() + self.segments.len();
+        let names: BTreeSet<_> = kept.iter().map(|backup| &backup.info().name).collect();
+        let expired = history.backups.iter().filter(|backup| !names.contains(&backup.info().name));
+        self.backups.extend(expired.map(|backup| &backup.manifest));
+
+        let is_obsolete =
+            |chain: &Chain| chain.end_time() < recent && chain.last_revision() <= last.info().revision;
+        for chain in &history.chains {
+            let spans = chain.spans();
+            let bases = kept.iter().filter(|base| spans.iter().any(|span| span.window_from(base).is_some()));
+            match bases.filter(|base| base.is_good()).collect::<Vec<_>>().as_slice() {
+                [] if is_obsolete(chain) => self.delete_chain(chain),
+                bases => self.trim(chain, bases),
+            }
+        }
+        let baseless =
+            catalog.orphans.iter().filter(|orphan| orphan.error.is_none()).map(|orphan| &orphan.chain);
+        for chain in
+            baseless.filter(|chain| chain.header.schedule == retention.schedule && is_obsolete(chain))
+        {
+            if chain.header.timeline == last.manifest.timeline() && !self.chains.contains(&chain.id.as_str())
+            {
+                self.delete_chain(chain);
+            }
+        }
+        if self.backups.len() + self.segments.len() > count_before {
+            self.survivors.push(&last.manifest);
+        }
+        kept
+    }
+
+    /// Deletes the segments before the oldest base.
+    fn trim(&mut self, chain: &'a Chain, bases: &[&&Backup]) {
+        let revision = bases.iter().map(|base| base.manifest.min_revision).min();
+        let (time, tip) = (bases.iter().map(|base| base.time()).min(), chain.last_segment());
+        let is_old = |last: i64, end: Timestamp| Some(last) <= revision && Some(end) < time;
+        let segments =
+            chain.segments.iter().filter(|name| is_old(name.last, name.time) && Some(**name) != tip);
+        self.segments.extend(segments.map(|segment| (chain.id.as_str(), *segment)));
+        let gaps = chain.gaps.iter().filter(|gap| is_old(gap.end_revision, gap.end_time));
+        self.gaps.extend(gaps.map(|gap| (chain.id.as_str(), *gap)));
+    }
+
+    fn delete_chain(&mut self, chain: &'a Chain) {
+        self.segments.extend(chain.segments.iter().map(|segment| (chain.id.as_str(), *segment)));
+        self.gaps.extend(chain.gaps.iter().map(|gap| (chain.id.as_str(), *gap)));
+        self.chains.push(&chain.id);
+    }
+
+    /// Deletes the schedule's abandoned snapshots, and the assignments whose objects are all gone.
+    fn sweep(&mut self, catalog: &'a Catalog, schedule: &str, now: Timestamp) {
+        let limit = before(now, ABANDONED_SNAPSHOT_AGE);
+        for (path, modified) in &catalog.unreferenced {
+            let is_own =
+                path.rsplit_once('/').is_some_and(|(_, file)| layout::is_snapshot_of(file, schedule));
+            if is_own && *modified < limit {
+                self.abandoned.push(path);
+            }
+        }
+        if catalog.errors().next().is_none() {
+            let snapshots = catalog.backups.iter().map(|backup| backup.manifest.snapshot_path());
+            let paths: BTreeSet<_> =
+                snapshots.chain(catalog.chains.iter().map(|chain| ChainHeader::path(&chain.id))).collect();
+            let unused = catalog
+                .assignments
+                .iter()
+                .filter(|(_, used)| !used.histories.keys().any(|path| paths.contains(path)));
+            self.abandoned.extend(unused.map(|(path, _)| path.as_str()));
+        }
+    }
+
+    fn count(mut self, backups_before: usize) -> Self {
+        self.result.kept_backups = (backups_before - self.backups.len()) as u64;
+        self.result.deleted_backups = self.backups.len() as u64;
+        self.result.deleted_segments = self.segments.len() as u64;
+        self
+    }
+}

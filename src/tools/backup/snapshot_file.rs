@@ -1,0 +1,114 @@
+//! An uncompressed snapshot on local disk, because reading a bbolt database needs random access.
+
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use futures::TryStreamExt;
+use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_snapshot::FileError;
+
+use crate::download::{read_backup, read_snapshot, unpack};
+use crate::history::samples::{Sampler, Scan};
+use crate::layout::{Manifest, Sample};
+use crate::load::{LoadError, blocking};
+use crate::{Progress, Result, Store, pipe};
+
+pub(crate) struct SnapshotFile(File);
+
+impl SnapshotFile {
+    /// Creates an empty file. It has no name, so a killed process leaves no copy of the data behind.
+    pub(crate) fn create(scratch: &Path) -> Result<Self> {
+        tempfile::tempfile_in(scratch).map(Self).map_err(|error| {
+            Reason::LocalIoError.error(format!(
+                "cannot create a file in {}: {error}; set --scratch-dir to a writable directory",
+                scratch.display()
+            ))
+        })
+    }
+
+    /// Reads back a new upload, and records its size and checksum in the manifest.
+    pub(crate) async fn read_back(
+        self,
+        store: &Store,
+        manifest: &mut Manifest,
+        progress: &Progress,
+    ) -> Result<Self> {
+        let (file, size, sha256) = read_snapshot(store, manifest, self.0, "Verifying", progress).await?;
+        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256);
+        Ok(Self(file))
+    }
+
+    pub(crate) async fn from_backup(
+        store: &Store,
+        manifest: &Manifest,
+        scratch: &Path,
+        progress: &Progress,
+    ) -> Result<Self> {
+        read_backup(store, manifest, Self::create(scratch)?.0, progress).await.map(Self)
+    }
+
+    pub(crate) async fn from_object(
+        store: &Store,
+        path: &str,
+        scratch: &Path,
+        progress: &Progress,
+    ) -> Result<Self> {
+        let (size, input) = store.stream(path).await?;
+        unpack(path, input, Self::create(scratch)?.0, |done| progress("Downloading", done, size))
+            .await
+            .map(Self)
+    }
+
+    /// Reads a plain snapshot in place, and copies a compressed one or a pipe.
+    pub(crate) async fn from_file(path: &str, scratch: &Path, progress: &Progress) -> Result<Self> {
+        let failed = |error: std::io::Error| {
+            let is_missing = error.kind() == std::io::ErrorKind::NotFound;
+            let reason = if is_missing { Reason::BackupNotFound } else { Reason::LocalIoError };
+            reason.error(format!("cannot read snapshot {path}: {error}"))
+        };
+        let (file, mut first) = (File::open(path).map_err(failed)?, [0]);
+        if file.read_exact_at(&mut first, 0).is_ok() && first == [0] {
+            return Ok(Self(file));
+        }
+        let size = file.metadata().map_err(failed)?.len();
+        let input = pipe::read_file(file).map_err(failed);
+        unpack(path, input, Self::create(scratch)?.0, |done| progress("Decompressing", done, size))
+            .await
+            .map(Self)
+    }
+
+    /// Returns a path that is valid until `self` is dropped.
+    pub(crate) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+
+    /// Checks every record as a restore does, and looks up the records at `expected`.
+    pub(crate) async fn scan<'a>(
+        &self,
+        name: &str,
+        expected: impl IntoIterator<Item = &'a Sample>,
+        progress: &Progress,
+    ) -> Result<Scan> {
+        let (path, mut sampler, progress) = (self.path(), Sampler::new(expected), progress.clone());
+        let scan = blocking(move || {
+            let progress = |done, total| progress("Checking", done, total);
+            let summary = kvorum_snapshot::validate(&path, |record| sampler.visit(record), &progress)?;
+            Ok(sampler.finish(summary.revision, summary.compacted))
+        });
+        scan.await.map_err(|error| LoadError::Snapshot(FileError { path: name.into(), ..error }).into())
+    }
+
+    /// Downloads a backup and runs [`Self::scan`] on it.
+    pub(crate) async fn scan_backup(
+        store: &Store,
+        manifest: &Manifest,
+        expected: &[Sample],
+        scratch: &Path,
+        progress: &Progress,
+    ) -> Result<Scan> {
+        let file = Self::from_backup(store, manifest, scratch, progress).await?;
+        file.scan(&manifest.snapshot_path(), expected, progress).await
+    }
+}

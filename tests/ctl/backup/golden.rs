@@ -1,0 +1,85 @@
+//! The stores that Kvorum 0.2 wrote. `tests/golden/create-store.sh` describes their contents.
+
+use std::fs;
+
+use kvorum_core::transfer::FailureReason as Reason;
+use serde_json::Value;
+
+use super::LIMIT;
+use super::fixture::{Store, execute, keys, put, source};
+use crate::common::bench::{Bench, Turn, our_story};
+
+async fn unpack<'a>(bench: &'a Bench, name: &str) -> Store<'a> {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/store-0.2.tar.gz");
+    fs::copy(archive, bench.folder().join("golden.tar.gz")).unwrap();
+    execute(bench, "tar", "-xzf golden.tar.gz").await;
+    let store = Store::directory(bench);
+    fs::create_dir_all(store.path("")).unwrap();
+    fs::rename(bench.folder().join(name), store.path("")).unwrap();
+    store
+}
+
+async fn assert_restores(store: &Store<'_>, line: &str, cluster: &str, revision: i64) {
+    let pairs = keys(&store.restore(line).await.0, 0).await;
+    assert_eq!(pairs.len() as i64, revision - 1, "{line}");
+    assert!(pairs.iter().all(|pair| pair.key == format!("k{}", pair.mod_revision) && pair.value == cluster));
+}
+
+fn history_ids(listing: &Value) -> Vec<&str> {
+    listing["histories"].as_array().unwrap().iter().map(|history| history["id"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn a_store_of_0_2_lists_verifies_prunes_and_restores() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let store = unpack(bench, "single").await;
+        let time = |file| fs::read_to_string(bench.folder().join(file)).unwrap().trim().to_owned();
+        let listing = store.ok("list").await;
+        assert_eq!((history_ids(&listing).len(), &listing["warnings"]), (1, &Value::Array(Vec::new())));
+        for name in store.names().await {
+            store.ok(&format!("verify {name}")).await;
+        }
+        assert_restores(&store, "restore --backup=manual", "only", 3).await;
+        assert_restores(&store, &format!("restore --to-time={}", time("time-of-6")), "only", 6).await;
+        assert_restores(&store, "restore --to-revision=11", "only", 11).await;
+        store.fails(&format!("verify --to-time={}", time("time-in-outage")), Reason::TargetInGap).await;
+
+        assert_eq!(store.ok("prune --schedule=nightly --keep-last=1").await["deletedBackups"], 2);
+        assert_eq!(store.names().await, ["manual", "third"]);
+        assert_eq!(history_ids(&store.ok("list").await), history_ids(&listing));
+        assert_restores(&store, "restore", "only", 16).await;
+
+        // A cluster that was restored from it continues it.
+        let (restored, _) = store.restore("restore").await;
+        let revision = put(&restored, "new", 8).await;
+        let saved = store.at(&restored).ok("save --schedule=nightly --keep-last=1").await;
+        assert_eq!(saved["unrelated"]["count"], 0);
+        assert_eq!(store.ok("verify").await["revision"], revision);
+        assert_eq!(store.ok(&format!("verify --history={}", history_ids(&listing)[0])).await["revision"], 16);
+    });
+}
+
+#[test]
+fn recreated_clusters_in_a_store_of_0_2_stay_apart() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let store = unpack(bench, "recreated").await;
+        let listing = store.ok("list").await;
+        let ids = history_ids(&listing);
+        assert_eq!(ids.len(), 3);
+        let message = store.fails("verify", Reason::AmbiguousHistory).await;
+        assert!(ids.iter().all(|id| message.contains(id)), "{message}");
+
+        store.ok("prune --schedule=nightly --keep-last=1").await;
+        assert_eq!(store.names().await, ["lost-20", "lost-21", "small-4", "small-5", "large-9"]);
+        assert_eq!(history_ids(&store.ok("list").await), ids);
+        for (id, (cluster, revision)) in ids.iter().zip([("lost", 21), ("small", 5), ("large", 9)]) {
+            assert_restores(&store, &format!("restore --history={id}"), cluster, revision).await;
+        }
+        let empty = source(bench).await;
+        let saved = store.at(&empty).ok("save --schedule=nightly --keep-last=1").await;
+        assert_eq!(
+            (&saved["unrelated"]["count"], &saved["pruned"]["deletedBackups"]),
+            (&3.into(), &0.into())
+        );
+    });
+}

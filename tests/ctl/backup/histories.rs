@@ -1,0 +1,200 @@
+//! Several clusters in one store: recreated, restored, recovered, upgraded and copied ones.
+
+use jiff::SignedDuration;
+use kvorum::proto::etcdserverpb as pb;
+use kvorum_core::transfer::FailureReason as Reason;
+use serde_json::Value;
+
+use super::LIMIT;
+use super::fixture::{Store, compact, execute, keys, prepare, put, recreate, source, start};
+use crate::common::bench::{Turn, our_story};
+use crate::common::tools::{etcd, server};
+
+/// Saves with the strictest retention, and returns the history and the number of unrelated ones.
+async fn save(store: &Store<'_>, name: &str) -> (String, u64) {
+    let saved: Value = store.ok(&format!("save --schedule=s --keep-last=1 --name={name}")).await;
+    assert_eq!(saved["pruneError"], Value::Null);
+    (saved["backup"]["history"].as_str().unwrap().to_owned(), saved["unrelated"]["count"].as_u64().unwrap())
+}
+
+#[test]
+fn a_recreated_cluster_deletes_nothing_and_is_not_restored_by_default() {
+    // Without writes the revision goes back. With them, only a digest tells two etcd clusters apart.
+    for (server, writes) in [(server(), 0), (server(), 5), (etcd(), 0), (etcd(), 5)] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let lost = start(prepare(bench, &server)).await;
+            let store = Store::directory(bench).at(&lost);
+            put(&lost, "precious", 8).await;
+            store.ok("save --schedule=s --name=lost-1").await;
+            let revision = put(&lost, "precious", 8).await;
+            let old = store.ok("save --schedule=s --name=lost-2").await["backup"]["history"].take();
+            let (old, data) = (old.as_str().unwrap(), keys(&lost, 0).await);
+
+            let empty = recreate(lost).await;
+            for _ in 0..writes {
+                put(&empty, "other", 8).await;
+            }
+            let (new, unrelated) = save(&store, "new-1").await;
+            assert_eq!((save(&store, "new-2").await, unrelated), ((new.clone(), 1), 1));
+            store.ok("prune --schedule=s --keep-last=1").await;
+            assert_eq!(store.names().await, ["lost-1", "lost-2", "new-2"]);
+            for line in ["verify", "fetch --output=a.db"] {
+                let message = store.fails(line, Reason::AmbiguousHistory).await;
+                assert!(
+                    message.contains(&format!("{old} (revision {revision} at")) && message.contains(&new)
+                );
+            }
+            assert_eq!(keys(&store.restore(&format!("restore --history={old}")).await.0, 0).await, data);
+
+            store.ok(&format!("delete-history {new} --dry-run")).await;
+            assert_eq!(store.ok(&format!("delete-history {new}")).await["deletedBackups"], 1);
+            store.fails(&format!("delete-history {new}"), Reason::BackupNotFound).await;
+            assert_eq!(store.ok("verify").await["revision"], revision);
+        });
+    }
+}
+
+#[test]
+fn the_archive_shows_a_recreated_etcd_if_the_only_backup_is_empty() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let lost = start(prepare(bench, &etcd())).await;
+        let store = Store::directory(bench).at(&lost);
+        let archiver = store.archive("100ms");
+        archiver.reach(1).await;
+        let put_op = |key: &'static str| pb::RequestOp {
+            request: Some(pb::request_op::Request::RequestPut(pb::PutRequest {
+                key: key.into(),
+                ..Default::default()
+            })),
+        };
+        lost.client()
+            .txn(&pb::TxnRequest { success: vec![put_op("b"), put_op("a")], ..Default::default() })
+            .await
+            .unwrap();
+        archiver.reach(2).await;
+        archiver.stop().await;
+        assert_eq!(store.ok("save --name=own").await["unrelated"]["count"], 0);
+        std::fs::remove_dir_all(store.path("backups/own")).unwrap();
+
+        let other = recreate(lost).await;
+        while put(&other, "other", 8).await < 5 {}
+        assert_eq!(save(&store, "other").await.1, 1);
+    });
+}
+
+#[test]
+fn a_schedule_selects_its_own_cluster() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (store, production, staging) =
+            (Store::directory(bench), source(bench).await, source(bench).await);
+        let revision = put(&production, "a", 8).await;
+        store.at(&production).ok("save --schedule=production").await;
+        store.at(&staging).ok("save --schedule=staging").await;
+        store.fails("verify", Reason::AmbiguousHistory).await;
+        assert_eq!(store.ok("verify --schedule=production").await["revision"], revision);
+    });
+}
+
+#[test]
+fn a_restored_cluster_continues_its_source_unless_that_lives_on() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        put(&source, "a", 8).await;
+        let (parent, _) = save(&store, "parent").await;
+        let (restored, result) = store.restore("restore").await;
+        assert_eq!(result["history"], parent);
+        let revision = put(&restored, "b", 8).await;
+        let (child, unrelated) = save(&store.at(&restored), "child").await;
+        assert!(child != parent && unrelated == 0);
+        assert_eq!(store.names().await, ["parent", "child"]);
+        assert_eq!(store.ok("verify").await["revision"], revision);
+
+        put(&source, "c", 8).await;
+        assert_eq!(save(&store, "parent-2").await, (parent, 1));
+        assert_eq!(save(&store.at(&restored), "child-2").await, (child, 1));
+        store.fails("verify", Reason::AmbiguousHistory).await;
+    });
+}
+
+#[test]
+fn a_cluster_from_a_plain_snapshot_continues_the_history_with_the_same_records() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let etcd = start(prepare(bench, &etcd())).await;
+        let store = Store::directory(bench).at(&etcd);
+        put(&etcd, "a", 8).await;
+        save(&store, "etcd").await;
+        store.ok("fetch --output=plain.db").await;
+        let local = Store { flags: Vec::new(), ..store.clone() };
+        let (restored, _) = local.restore("restore --snapshot=plain.db").await;
+        assert_eq!(save(&store.at(&restored), "restored").await.1, 0);
+        assert_eq!(store.ok("verify").await["backup"]["name"], "restored");
+    });
+}
+
+#[test]
+fn an_upgrade_keeps_the_history_and_a_recovery_continues_it() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut source = prepare(bench, &bench.server);
+        source.flags.push("--kvorum-max-feature-level=1".into());
+        let mut source = start(source).await;
+        let store = Store::directory(bench).at(&source);
+        put(&source, "a", 8).await;
+        let (history, _) = save(&store, "level-1").await;
+        // Every sample is gone.
+        put(&source, "a", 8).await;
+        compact(&source, put(&source, "a", 8).await).await;
+        source.stop().await;
+        source.flags.pop();
+        source = start(source).await;
+        source.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+        assert_eq!(save(&store, "level-2").await, (history.clone(), 0));
+
+        source.stop().await;
+        source.flags.push("--force-new-cluster".into());
+        source = start(source).await;
+        put(&source, "b", 8).await;
+        let (recovered, unrelated) = save(&store, "recovered").await;
+        assert!(recovered != history && unrelated == 0);
+        assert_eq!(store.names().await, ["level-2", "recovered"]);
+        assert_eq!(store.ok("verify").await["backup"]["name"], "recovered");
+    });
+}
+
+#[test]
+fn a_cluster_on_older_volumes_starts_another_history() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        put(&source, "a", 8).await;
+        source.stop().await;
+        execute(bench, "cp", &format!("-a {} copy", source.data_dir.display())).await;
+        source = start(source).await;
+        put(&source, "lost", 8).await;
+        let (history, _) = save(&store, "before").await;
+
+        source.kill();
+        std::fs::remove_dir_all(&source.data_dir).unwrap();
+        std::fs::rename(bench.folder().join("copy"), &source.data_dir).unwrap();
+        source = start(source).await;
+        while put(&source, "other", 8).await < 5 {}
+        assert_ne!(save(&store, "after").await.0, history);
+        assert_eq!(store.names().await, ["before", "after"]);
+        store.fails("verify", Reason::AmbiguousHistory).await;
+    });
+}
+
+#[test]
+fn a_backup_from_the_future_displaces_nothing() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        save(&store, "future").await;
+        store.shift_clock("future", SignedDuration::from_hours(720));
+        save(&store, "same-revision").await;
+        store.ok("verify same-revision").await;
+        put(&source, "a", 8).await;
+        save(&store, "newer").await;
+        assert_eq!(store.names().await, ["newer"]);
+    });
+}

@@ -1,0 +1,399 @@
+//! Seeded schedules of writes, backups, archivers and faults, checked against a record of what each cluster held.
+//!
+//! Every restore must equal the record or be refused. It must succeed if no object was deleted and the request is
+//! unambiguous. `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use kvorum::proto::etcdserverpb as pb;
+use kvorum::proto::mvccpb::KeyValue;
+use kvorum_core::transfer::{FailureReason as Reason, Gap, Outcome, TransferError, Window};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::fixture::{Archiver, Store, keys, put, recreate, source, standby};
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::member::Member;
+
+const STEPS: usize = 24;
+const LIMIT: Duration = Duration::from_secs(180);
+/// Longer than the archive's time resolution.
+const STALL: Duration = Duration::from_millis(1100);
+/// Each new cluster doubles the time before an archiver's next base backup.
+const CLUSTERS_MAX: usize = 4;
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Write,
+    Save,
+    SaveWithWrongClock,
+    Prune,
+    StartArchiver,
+    KillArchiver,
+    StallArchiver,
+    Recreate,
+    SwitchToRestored,
+    DeleteObject,
+}
+
+const WEIGHTS: [(Step, u32); 10] = [
+    (Step::Write, 8),
+    (Step::Save, 5),
+    (Step::SaveWithWrongClock, 1),
+    (Step::Prune, 1),
+    (Step::StartArchiver, 4),
+    (Step::KillArchiver, 1),
+    (Step::StallArchiver, 3),
+    (Step::Recreate, 1),
+    (Step::SwitchToRestored, 1),
+    (Step::DeleteObject, 1),
+];
+
+/// What one cluster held.
+#[derive(Default)]
+struct Record {
+    states: BTreeMap<i64, Vec<KeyValue>>,
+    /// Times between two writes, with the revision then.
+    marks: Vec<(Timestamp, i64)>,
+    /// The highest revision that reached the store.
+    stored: Option<i64>,
+    history: Option<String>,
+    /// The index of the cluster that it was restored from.
+    parent: Option<usize>,
+}
+
+struct Model<'a> {
+    store: Store<'a>,
+    random: StdRng,
+    member: Option<Member>,
+    archivers: Vec<Archiver>,
+    /// The last is the running cluster.
+    records: Vec<Record>,
+    is_intact: bool,
+    has_wrong_clock: bool,
+    log: Vec<String>,
+}
+
+#[test]
+fn every_restore_is_exact_or_refused_with_even_seeds() {
+    run_schedules(0);
+}
+
+#[test]
+fn every_restore_is_exact_or_refused_with_odd_seeds() {
+    run_schedules(1);
+}
+
+fn run_schedules(parity: u64) {
+    let first = match std::env::var("KVORUM_SEED").as_deref() {
+        Ok("new") => u64::from(rand::random::<u32>()),
+        seed => seed.map_or(0, |seed| seed.parse().expect("KVORUM_SEED is a number or \"new\"")),
+    };
+    let count = std::env::var("KVORUM_BACKUP_SCHEDULES").map_or(4, |count| count.parse().unwrap());
+    for seed in (first..first + count).filter(|seed| seed % 2 == parity) {
+        our_story(Turn::Shared, LIMIT, async |bench| Model::start(bench, seed).await.run().await);
+    }
+}
+
+impl Drop for Model<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.store.bench.note(&self.log.join("\n"));
+        }
+    }
+}
+
+impl<'a> Model<'a> {
+    async fn start(bench: &'a Bench, seed: u64) -> Self {
+        let mut model = Self {
+            store: Store::directory(bench),
+            random: StdRng::seed_from_u64(seed),
+            member: None,
+            archivers: Vec::new(),
+            records: Vec::new(),
+            is_intact: true,
+            has_wrong_clock: false,
+            log: vec![format!("KVORUM_SEED={seed}")],
+        };
+        model.switch_to(source(bench).await, 1, None).await;
+        model
+    }
+
+    async fn run(mut self) {
+        self.save().await;
+        if self.random.random_bool(0.7) {
+            self.archivers.push(self.store.archive("100ms"));
+            self.settle(0).await;
+        }
+        for index in 1..=STEPS {
+            let (step, _) = *WEIGHTS.choose_weighted(&mut self.random, |(_, weight)| *weight).unwrap();
+            self.log.push(format!("{step:?}"));
+            match step {
+                Step::Write => self.write().await,
+                Step::Save => drop(self.save().await),
+                Step::SaveWithWrongClock => self.save_with_wrong_clock().await,
+                Step::Prune => self.prune().await,
+                Step::StartArchiver if self.archivers.len() < 2 => {
+                    self.archivers.push(self.store.archive("100ms"))
+                }
+                Step::KillArchiver => drop(self.archivers.pop()),
+                Step::StallArchiver => self.stall().await,
+                Step::Recreate if self.records.len() < CLUSTERS_MAX => self.recreate().await,
+                Step::SwitchToRestored if self.records.len() < CLUSTERS_MAX => {
+                    self.switch_to_restored().await
+                }
+                // The first half of a schedule checks what must succeed.
+                Step::DeleteObject if index > STEPS / 2 => self.delete_object(),
+                _ => {}
+            }
+            self.settle(0).await;
+            if index % 6 == 0 {
+                self.check().await;
+            }
+        }
+    }
+
+    fn member(&self) -> &Member {
+        self.member.as_ref().unwrap()
+    }
+
+    fn current(&mut self) -> &mut Record {
+        self.records.last_mut().unwrap()
+    }
+
+    fn revision(&self) -> i64 {
+        *self.records.last().unwrap().states.keys().next_back().unwrap()
+    }
+
+    async fn switch_to(&mut self, member: Member, revision: i64, parent: Option<usize>) {
+        let states = [(revision, keys(&member, 0).await)].into();
+        self.records.push(Record { states, parent, ..Default::default() });
+        self.store = Store::directory(self.store.bench).at(&member);
+        self.member = Some(member);
+    }
+
+    /// Waits until the archivers from `first` on have stored everything.
+    async fn settle(&mut self, first: usize) {
+        for index in first..self.archivers.len() {
+            self.archivers[index].reach(self.revision()).await;
+            let status = self.archivers[index].wait("the status", |_| true).await;
+            self.note_stored(&status.history);
+        }
+    }
+
+    fn note_stored(&mut self, history: &str) {
+        self.current().stored = Some(self.revision());
+        // Once a history's objects are deleted, it may get another ID.
+        let (is_intact, known) = (self.is_intact, &mut self.current().history);
+        assert!(
+            !is_intact || known.as_deref().is_none_or(|known| known == history),
+            "{known:?} became {history}"
+        );
+        *known = Some(history.to_owned()).filter(|history| !history.is_empty());
+    }
+
+    async fn write(&mut self) {
+        for _ in 0..self.random.random_range(1..4) {
+            let key = format!("k{}", self.random.random_range(0..6));
+            let revision = if self.random.random_bool(0.8) {
+                put(self.member(), &key, 8).await
+            } else {
+                let request = pb::DeleteRangeRequest { key: key.into(), ..Default::default() };
+                self.member().client().delete_range(&request).await.unwrap().header.unwrap().revision
+            };
+            let state = keys(self.member(), 0).await;
+            self.current().states.insert(revision, state);
+        }
+    }
+
+    /// Records a time that is further from every write than the archive's resolution, or after an upload.
+    async fn mark(&mut self, first_running: usize) {
+        if first_running < self.archivers.len() {
+            self.settle(first_running).await;
+        }
+        let mark = (Timestamp::now(), self.revision());
+        self.current().marks.push(mark);
+        if first_running < self.archivers.len() {
+            self.settle(first_running).await;
+        } else {
+            tokio::time::sleep(STALL).await;
+        }
+    }
+
+    /// Without an archiver, the same writes fall into an outage.
+    async fn stall(&mut self) {
+        self.mark(0).await;
+        self.archivers.iter().take(1).for_each(|archiver| archiver.signal(Signal::STOP));
+        self.write().await;
+        self.mark(1).await;
+        self.write().await;
+        self.settle(1).await;
+        self.archivers.iter().take(1).for_each(|archiver| archiver.signal(Signal::CONT));
+    }
+
+    fn retention(&mut self) -> &'static str {
+        ["--keep-last=1", "--keep-last=2", "--keep-within=24h"].choose(&mut self.random).unwrap()
+    }
+
+    async fn save(&mut self) -> String {
+        let (line, before) =
+            (format!("save --schedule=s {}", self.retention()), self.unrelated_backups().await);
+        let saved = self.store.ok(&line).await;
+        self.log.push(format!("  {line}: {saved}"));
+        self.note_stored(saved["backup"]["history"].as_str().unwrap_or_default());
+        let (name, after) = (saved["backup"]["name"].as_str().unwrap().to_owned(), self.store.names().await);
+        assert!(after.contains(&name), "retention deleted the new backup");
+        assert!(before.iter().all(|name| after.contains(name)), "retention deleted another cluster's backup");
+        name
+    }
+
+    /// Returns the names of the backups that the running cluster's retention must not touch.
+    async fn unrelated_backups(&self) -> Vec<String> {
+        if self.records.iter().all(|record| record.stored.is_none()) {
+            return Vec::new();
+        }
+        let own = self.lineage(self.records.len() - 1);
+        let others = self.records.iter().enumerate().filter(|(index, _)| !own.contains(index));
+        let others: Vec<_> = others.filter_map(|(_, record)| record.history.as_deref()).collect();
+        let listing = self.store.ok("list").await;
+        let backups = listing["backups"].as_array().unwrap().iter();
+        let backups =
+            backups.filter(|backup| backup["history"].as_str().is_some_and(|id| others.contains(&id)));
+        backups.map(|backup| backup["name"].as_str().unwrap().to_owned()).collect()
+    }
+
+    fn lineage(&self, index: usize) -> BTreeSet<usize> {
+        std::iter::successors(Some(index), |index| self.records[*index].parent).collect()
+    }
+
+    async fn save_with_wrong_clock(&mut self) {
+        let (name, days) = (self.save().await, *[-400, -2, 2, 400].choose(&mut self.random).unwrap());
+        self.store.shift_clock(&name, SignedDuration::from_hours(24 * days));
+        self.has_wrong_clock = true;
+    }
+
+    async fn prune(&mut self) {
+        let line = format!("prune --schedule=s {}", self.retention());
+        let outcome = self.store.run(&line).await;
+        self.log.push(format!("  {line}: {outcome:?}"));
+    }
+
+    /// The archivers keep running, and meet the new cluster at the same address.
+    async fn recreate(&mut self) {
+        let mut member = self.member.take().unwrap();
+        member.flags.retain(|flag| flag != "--kvorum-standby");
+        self.switch_to(recreate(member).await, 1, None).await;
+    }
+
+    async fn switch_to_restored(&mut self) {
+        self.archivers.clear();
+        let index = self.records.len() - 1;
+        let Some(history) = self.records[index].history.clone() else { return };
+        let bump = *[0, 1000].choose(&mut self.random).unwrap();
+        let line = format!("restore --history={history} --bump-revision={bump}");
+        if let Ok((member, result)) = self.restore(&line, &[index]).await {
+            self.switch_to(member, result["revision"].as_i64().unwrap(), Some(index)).await;
+        }
+    }
+
+    fn delete_object(&mut self) {
+        let files = all_files(&self.store.path(""));
+        let file = files.choose(&mut self.random).unwrap();
+        self.log.push(format!("  {}", file.display()));
+        // An archiver may have replaced a heartbeat meanwhile.
+        let _ = std::fs::remove_file(file);
+        self.is_intact = false;
+    }
+
+    /// Checks that a restore is refused, or gives what one of these clusters held at the reported revision.
+    async fn restore(&mut self, line: &str, clusters: &[usize]) -> Result<(Member, Value), TransferError> {
+        let target = standby(self.store.bench).await;
+        let outcome = self.store.at(&target).run(line).await;
+        self.log.push(format!("  {line}: {outcome:?}"));
+        let result = match outcome {
+            Outcome::Succeeded(result) => result,
+            Outcome::Failed(error) => return Err(error),
+        };
+        let (revision, state) = (result["restoredRevision"].as_i64().unwrap(), keys(&target, 0).await);
+        let is_recorded = |index: &usize| self.records[*index].states.get(&revision) == Some(&state);
+        assert!(clusters.iter().any(is_recorded), "{line} gave a state that the cluster never had");
+        Ok((target, result))
+    }
+
+    async fn restored_revision(&mut self, line: &str, clusters: &[usize]) -> Result<i64, Reason> {
+        let restored = self.restore(line, clusters).await.map_err(|error| error.reason)?;
+        Ok(restored.1["restoredRevision"].as_i64().unwrap())
+    }
+
+    async fn check(&mut self) {
+        self.check_latest().await;
+        for index in 0..self.records.len() {
+            let Record { stored: Some(stored), history, .. } = &self.records[index] else { continue };
+            let (stored, selector) = (*stored, history.as_ref().map(|id| format!(" --history={id}")));
+            if let Some(selector) = &selector {
+                let result = self.restored_revision(&format!("restore{selector}"), &[index]).await;
+                assert!(!self.is_intact || result == Ok(stored), "the last point of cluster {index} is lost");
+            }
+            self.check_targets(index, &selector.unwrap_or_default()).await;
+        }
+    }
+
+    async fn check_latest(&mut self) {
+        let stored: Vec<_> =
+            (0..self.records.len()).filter(|index| self.records[*index].stored.is_some()).collect();
+        let newest = *stored.last().unwrap();
+        if !self.is_intact {
+            // A store cannot show that its newest objects, or all of a history, are gone.
+            let _ = self.restore("restore", &stored).await;
+        } else if stored.iter().all(|index| self.lineage(newest).contains(index)) {
+            assert_eq!(self.restored_revision("restore", &[newest]).await.ok(), self.records[newest].stored);
+        } else {
+            assert_eq!(self.restored_revision("restore", &stored).await, Err(Reason::AmbiguousHistory));
+        }
+    }
+
+    async fn check_targets(&mut self, index: usize, selector: &str) {
+        let listing = self.store.ok(&format!("list{selector}")).await;
+        let listed = listing["windows"].as_array().unwrap();
+        let windows: Vec<Window> =
+            listed.iter().map(|window| serde_json::from_value(window.clone()).unwrap()).collect();
+        let gaps = listed.iter().filter_map(|window| window["gaps"].as_array()).flatten();
+        let gaps: Vec<Gap> = gaps.map(|gap| serde_json::from_value(gap.clone()).unwrap()).collect();
+
+        let revisions: Vec<_> = self.records[index].states.keys().copied().collect();
+        let revision = *revisions.choose(&mut self.random).unwrap();
+        let result =
+            self.restored_revision(&format!("restore --to-revision={revision}{selector}"), &[index]).await;
+        let is_listed =
+            windows.iter().any(|window| (window.start_revision..=window.end_revision).contains(&revision));
+        assert!(result == Ok(revision) || (result.is_err() && !(is_listed && self.is_intact)));
+
+        let marks: Vec<_> = self.records[index].marks.choose_multiple(&mut self.random, 3).copied().collect();
+        for (time, revision) in marks {
+            let result =
+                self.restored_revision(&format!("restore --to-time={time}{selector}"), &[index]).await;
+            let is_listed =
+                windows.iter().any(|window| (window.start_time..=window.end_time).contains(&time))
+                    && !gaps.iter().any(|gap| gap.start_time < time && time < gap.end_time);
+            let must_succeed = is_listed && self.is_intact && !self.has_wrong_clock;
+            assert!(
+                result == Ok(revision) || (result.is_err() && !must_succeed),
+                "{time} was revision {revision}"
+            );
+        }
+    }
+}
+
+fn all_files(directory: &Path) -> Vec<PathBuf> {
+    let paths = directory.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> =
+        paths.flat_map(|path| if path.is_dir() { all_files(&path) } else { vec![path] }).collect();
+    files.sort();
+    files
+}

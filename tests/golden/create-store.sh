@@ -1,0 +1,86 @@
+#!/usr/bin/env bash
+# Records the backup stores that a release writes: create-store.sh RELEASE, for example 0.2.
+# Run it once per release. tests/ctl/backup/golden.rs checks that later releases read the archive.
+#
+# Revision N of each cluster puts the key kN, and the value names the cluster.
+set -euo pipefail
+
+release=$1
+archive=$(cd "$(dirname "$0")" && pwd)/store-$release.tar.gz
+PATH=${KVORUM_TOOLS_BIN:-$HOME/.cache/kvorum-tools/bin}:$PATH
+work=$(mktemp -d)
+trap 'jobs -p | xargs -r kill 2>/dev/null || true; wait; rm -rf "$work"' EXIT
+cd "$work"
+
+client=http://127.0.0.1:19379 peer=http://127.0.0.1:19380
+export ETCDCTL_ENDPOINTS=$client
+ctl() { "kvorumctl-$release" "$@"; }
+
+# Replaces the cluster with an empty one that has the same ID.
+recreate() {
+  jobs -p | xargs -r kill
+  wait
+  rm -rf data
+  "kvorum-$release" --name m0 --data-dir data --log-level error \
+    --listen-client-urls $client --advertise-client-urls $client \
+    --listen-peer-urls $peer --initial-advertise-peer-urls $peer --initial-cluster m0=$peer &
+  curl -fsS --retry 30 --retry-delay 1 --retry-all-errors $client/readyz
+  cluster=$1 revision=1
+}
+
+write_until() {
+  while ((revision < $1)); do
+    revision=$((revision + 1))
+    ctl put "k$revision" "$cluster"
+  done
+}
+
+start_archiver() {
+  "kvorumctl-$release" backup archive --schedule nightly --flush-interval 200ms &
+  archiver=$!
+  sleep 5
+}
+
+stop_archiver() {
+  sleep 3
+  kill "$archiver"
+  wait "$archiver"
+}
+
+record_time() {
+  sleep 2
+  date -u +%FT%T.%6NZ >"$1"
+  sleep 1
+}
+
+# One cluster with a manual backup, three scheduled ones, and an archive with an outage.
+export ETCDCTL_STORE=file://$work/single
+recreate only
+write_until 3
+ctl backup save --name manual
+start_archiver
+write_until 6
+record_time time-of-6
+write_until 9
+ctl backup save --schedule nightly --name second
+stop_archiver
+write_until 11
+record_time time-in-outage
+write_until 13
+start_archiver
+ctl backup save --schedule nightly --name third
+write_until 16
+stop_archiver
+
+# Three clusters with one ID. The second goes back in revision, and the third passes the second.
+export ETCDCTL_STORE=file://$work/recreated
+for life in lost:20 small:4 large:8; do
+  recreate "${life%:*}"
+  for last in "${life#*:}" $((${life#*:} + 1)); do
+    write_until "$last"
+    ctl backup save --schedule nightly --name "$cluster-$last"
+  done
+  sleep 3
+done
+
+tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$archive" single recreated time-*
