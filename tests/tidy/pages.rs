@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::source::root;
+use crate::source::{collect, root};
 
 fn read(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
@@ -124,4 +124,26 @@ fn each_alert_has_a_runbook_and_a_promtool_test() {
     // The chart links each alert to the heading with its name.
     let text = read(&page);
     assert_eq!(names, text.lines().filter_map(|line| line.strip_prefix("### ")).collect::<Vec<_>>());
+}
+
+#[test]
+fn each_guarantee_names_tests_that_exist() {
+    let mut paths = Vec::new();
+    ["src", "tests"].iter().for_each(|directory| collect(&root().join(directory), &mut paths));
+    let sources: String = paths.iter().map(|path| read(path)).collect();
+    let page = read(&root().join("docs/guarantees.md"));
+    let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+    assert!(!rows.is_empty());
+    for row in rows {
+        let cell = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();
+        let names: Vec<_> = cell.split('`').skip(1).step_by(2).collect();
+        assert!(!names.is_empty(), "no test checks: {row}");
+        for name in names {
+            let is_scenario = sources.contains(&format!("\", \"{name}\", "));
+            let before = sources.split_once(&format!("fn {name}(")).map(|(before, _)| before);
+            let mut attributes = before.into_iter().flat_map(|before| before.lines().rev().take(4));
+            let is_test = attributes.any(|line| line.contains("#[test]") || line.contains("::test"));
+            assert!(is_test || is_scenario, "docs/guarantees.md names {name}, which is no test or scenario");
+        }
+    }
 }

@@ -31,7 +31,7 @@ pub(crate) fn all() -> Vec<Source> {
     paths.iter().filter_map(|path| read(&src, path)).collect()
 }
 
-fn collect(directory: &Path, paths: &mut Vec<PathBuf>) {
+pub(crate) fn collect(directory: &Path, paths: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).expect("src is readable") {
         let path = entry.expect("src is readable").path();
         if path.is_dir() {
