@@ -6,6 +6,7 @@
 #
 # KVORUM_BINARIES   folder of statically linked programs to pack, instead of building them
 # KVORUM_TAG        tag of both images (default: the workspace version)
+# KVORUM_CA_BUNDLE  PEM file with the CAs that the images trust (default: this system's)
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -16,7 +17,8 @@ source "$here/archive.sh"
 user=65532
 
 main() {
-  local version binaries folder
+  local version binaries folder ca_bundle
+  ca_bundle=$(find_ca_bundle)
   version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml" | head -n 1)
   folder=${1:-${CARGO_TARGET_DIR:-$root/target}/images}
   binaries=${KVORUM_BINARIES:-$(build)}
@@ -57,15 +59,28 @@ build() {
   echo "${CARGO_TARGET_DIR:-$root/target}/$host/release"
 }
 
+# Without CAs, the images could not reach a cloud object store.
+find_ca_bundle() {
+  # Debian, Alpine and Arch; Fedora and RHEL; SUSE; macOS and the BSDs.
+  local file files=(/etc/ssl/certs/ca-certificates.crt /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem
+    /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/ca-bundle.pem /etc/ssl/cert.pem)
+  [[ -z ${KVORUM_CA_BUNDLE:-} ]] || files=("$KVORUM_CA_BUNDLE")
+  for file in "${files[@]}"; do
+    if grep -qs -e '-----BEGIN CERTIFICATE-----' "$file"; then
+      echo "$file"
+      return
+    fi
+  done
+  fail "no CA certificates in ${files[*]}; install the package ca-certificates, or set KVORUM_CA_BUNDLE to a PEM file"
+}
+
 # Names of users and the order of name lookups: all that a static program may still ask of a system.
 lay_base() {
   mkdir -p "$1/etc" "$1/usr/local/bin" "$1/tmp"
   echo "kvorum:x:$user:$user:kvorum:/nonexistent:/sbin/nologin" >"$1/etc/passwd"
   echo "kvorum:x:$user:" >"$1/etc/group"
   echo "hosts: files dns" >"$1/etc/nsswitch.conf"
-  if [[ -r /etc/ssl/certs/ca-certificates.crt ]]; then
-    install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$1/etc/ssl/certs/ca-certificates.crt"
-  fi
+  install -D -m 644 "$ca_bundle" "$1/etc/ssl/certs/ca-certificates.crt"
 }
 
 # A program that wants a loader or a library would fail only when the Pod starts.
