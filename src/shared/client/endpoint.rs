@@ -79,7 +79,7 @@ pub struct Endpoint {
     address: Address,
     uri: Uri,
     dialer: Dialer,
-    channel: Channel,
+    channel: Arc<Mutex<Channel>>,
     last_words: LastWords,
     standing: Arc<Mutex<Standing>>,
 }
@@ -110,13 +110,7 @@ impl Endpoint {
     fn new(text: Arc<str>, address: Address, uri: Uri, dialer: Dialer) -> Endpoint {
         let connector = Connector::new(address.clone(), dialer.clone(), Protocol::Http2);
         let last_words = connector.last_words.clone();
-        let mut builder = tonic::transport::Endpoint::from(uri.clone())
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        if let Some((interval, timeout)) = dialer.pings {
-            builder = builder.http2_keep_alive_interval(interval).keep_alive_timeout(timeout);
-        }
-        let channel = builder.connect_with_connector_lazy(connector);
+        let channel = Arc::new(Mutex::new(lazy_channel(&uri, connector)));
         Endpoint { text, address, uri, dialer, channel, last_words, standing: Arc::default() }
     }
 
@@ -140,7 +134,17 @@ impl Endpoint {
     }
 
     pub(super) fn channel(&self) -> Channel {
-        self.channel.clone()
+        self.channel.lock().clone()
+    }
+
+    /// Makes later calls use a new connection, which presents the certificate that is on disk by then. Open
+    /// streams keep the old connection. Does nothing if there is no client certificate.
+    pub(super) fn reload_identity(&self) {
+        if self.address.is_tls() && self.dialer.tls.has_identity_files() {
+            let mut connector = Connector::new(self.address.clone(), self.dialer.clone(), Protocol::Http2);
+            connector.last_words = self.last_words.clone();
+            *self.channel.lock() = lazy_channel(&self.uri, connector);
+        }
     }
 
     /// What ended its last connection.
@@ -172,6 +176,16 @@ impl Endpoint {
     pub(super) fn failed_lately(&self) -> bool {
         matches!(*self.standing.lock(), Standing::FailedAt(at) if at.elapsed() < PASSED_OVER)
     }
+}
+
+fn lazy_channel(uri: &Uri, connector: Connector) -> Channel {
+    let mut builder = tonic::transport::Endpoint::from(uri.clone())
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    if let Some((interval, timeout)) = connector.dialer.pings {
+        builder = builder.http2_keep_alive_interval(interval).keep_alive_timeout(timeout);
+    }
+    builder.connect_with_connector_lazy(connector)
 }
 
 /// Parses `HOST:PORT`, `http[s]://HOST:PORT[/...]`, `unix[s]:PATH` or `unix[s]://PATH`.

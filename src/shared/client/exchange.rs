@@ -213,6 +213,13 @@ impl Client {
     /// connection broke, this reads the reason from `/kvorum/state`.
     pub(super) async fn diagnose(&self, endpoint: &Endpoint, status: &tonic::Status) -> Error {
         let mut error = answered(endpoint, status);
+        // The connection may be older than the certificate, and name a user that no longer has access.
+        if self.sign_in.is_none()
+            && (status.code() == Code::PermissionDenied
+                || status.message() == "etcdserver: user name not found")
+        {
+            endpoint.reload_identity();
+        }
         if let Error::Answered { code, text, .. } = &mut error
             && status.source().is_some()
             && *code != Code::DeadlineExceeded

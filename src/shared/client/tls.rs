@@ -89,6 +89,10 @@ impl TlsSource {
         matches!(self, TlsSource::Settings(tls) if tls.by_default)
     }
 
+    pub(super) fn has_identity_files(&self) -> bool {
+        matches!(self, TlsSource::Settings(tls) if tls.identity.is_some())
+    }
+
     pub(super) fn source_ip(&self) -> Option<IpAddr> {
         match self {
             TlsSource::Settings(_) => None,
