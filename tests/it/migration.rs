@@ -4,3 +4,4 @@ mod apiserver;
 mod fixture;
 mod follow;
 mod promote;
+mod source_load;

@@ -33,7 +33,7 @@ fn follows_etcd_3_5_through_restarts_and_compaction() {
             Migrate::new(bench, &format!("{},{}", down.client_url(), etcd.client_url), &cluster.members);
         assert_eq!(migrate.follow("").wait_for_revision(1).await.snapshots, 1);
 
-        // Deleting these keys is one revision that etcd sends in fragments.
+        // Deleting these keys is one revision that is larger than a request.
         for index in 0..6 {
             put(&source, &format!("long/{index}/{}", "k".repeat(500_000)), "v").await;
         }

@@ -3,6 +3,9 @@
 //! Every revision has at least one event, so a missing revision number proves a gap. An idle feed confirms its
 //! position with a linearizable read. It does not use progress notifications, because older etcd releases can send
 //! one ahead of the events that it covers.
+//!
+//! Fragments bound the size of a response, but etcd measures a fragment again for each event that it adds. One large
+//! delete then costs it minutes of CPU. So a feed asks etcd for fragments only if a response was too large to send.
 
 mod assembler;
 
@@ -14,6 +17,7 @@ use futures::FutureExt;
 use jiff::Timestamp;
 use kvorum_client::{Client, Code, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb;
 use kvorum_proto::mvccpb::Event;
 use prost::Message;
 use tokio::sync::mpsc;
@@ -28,8 +32,12 @@ pub(crate) const ZERO: Bytes = Bytes::from_static(b"\0");
 const BATCH_BYTES: usize = 1 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_DELAY: Duration = Duration::from_millis(250);
-/// A watch that is behind and silent for this long moves to the next endpoint.
+/// A watch that is behind and silent for this long moves to the next endpoint. The time doubles with each stall in a
+/// row, because a large response may still be on its way, and a new watch makes the member build it again.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT_MAX: Duration = Duration::from_mins(16);
+/// Part of the error with which gRPC refuses to send a message.
+const MESSAGE_TOO_LARGE: &str = "trying to send message larger than max";
 
 /// A point in the history of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,7 +120,12 @@ impl Feed {
     /// Starts watching at the revision after `position`.
     pub fn after(client: &Client, position: Position) -> Feed {
         let (sender, updates) = mpsc::channel(1);
-        let watcher = Watcher { assembler: Assembler::after(position), updates: sender };
+        let watcher = Watcher {
+            assembler: Assembler::after(position),
+            updates: sender,
+            stall_timeout: STALL_TIMEOUT,
+            needs_fragments: false,
+        };
         let members = client.clone().patient(false).each().collect();
         Feed { updates, _task: AbortOnDropHandle::new(tokio::spawn(watcher.run(members))) }
     }
@@ -146,6 +159,9 @@ impl From<kvorum_client::Error> for Disconnect {
 struct Watcher {
     assembler: Assembler,
     updates: mpsc::Sender<Result<Update, FeedError>>,
+    stall_timeout: Duration,
+    /// The last connection ended because a response was too large.
+    needs_fragments: bool,
 }
 
 impl Watcher {
@@ -155,7 +171,10 @@ impl Watcher {
             self.flush().await;
             match disconnect {
                 Disconnect::Fatal(error) => break error,
-                Disconnect::Retry(cause) => self.send(Update::Interrupted(cause)).await,
+                Disconnect::Retry(cause) => {
+                    self.needs_fragments = cause.contains(MESSAGE_TOO_LARGE);
+                    self.send(Update::Interrupted(cause)).await;
+                }
             }
             // The next watch repeats the fragments of an incomplete revision.
             self.assembler = Assembler::after(self.assembler.position());
@@ -174,8 +193,10 @@ impl Watcher {
                 last_progress = Instant::now();
             } else if self.confirm_position(member).await? {
                 last_progress = Instant::now();
-            } else if last_progress.elapsed() > STALL_TIMEOUT {
-                return Err(stalled());
+            } else if last_progress.elapsed() > self.stall_timeout {
+                let waited = self.stall_timeout;
+                self.stall_timeout = (2 * waited).min(STALL_TIMEOUT_MAX);
+                return Err(stalled(waited));
             }
         }
     }
@@ -187,10 +208,11 @@ impl Watcher {
             key: ZERO,
             range_end: ZERO,
             start_revision: position.revision + 1,
-            fragment: true,
+            fragment: self.needs_fragments || is_kvorum(member).await,
             ..Default::default()
         };
-        let stream = timeout(STALL_TIMEOUT, member.watch(request)).await.map_err(|_| stalled())??;
+        let stream =
+            timeout(STALL_TIMEOUT, member.watch(request)).await.map_err(|_| stalled(STALL_TIMEOUT))??;
         self.send(Update::Connected { endpoint: stream.endpoint().to_owned() }).await;
         Ok(stream)
     }
@@ -226,6 +248,7 @@ impl Watcher {
     async fn flush(&mut self) {
         let changes = self.assembler.take_complete();
         if !changes.is_empty() {
+            self.stall_timeout = STALL_TIMEOUT;
             self.send(Update::Changes { changes, received_at: Timestamp::now() }).await;
         }
     }
@@ -240,6 +263,11 @@ async fn receive(stream: &mut WatchStream) -> Result<pb::WatchResponse, Disconne
     Ok(stream.next().await.ok_or_else(|| Disconnect::Retry("the member closed the watch".into()))??)
 }
 
-fn stalled() -> Disconnect {
-    Disconnect::Retry(format!("the watch made no progress for {STALL_TIMEOUT:?}"))
+/// etcd has no standby service.
+async fn is_kvorum(member: &Client) -> bool {
+    member.call(&kvorumpb::StatusRequest {}).await.is_ok()
+}
+
+fn stalled(waited: Duration) -> Disconnect {
+    Disconnect::Retry(format!("the watch made no progress for {waited:?}"))
 }

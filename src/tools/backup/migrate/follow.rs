@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::lag::Lag;
+use super::pacing::Pacing;
 use super::source::{self, SnapshotFile};
 use super::{Migration, SOURCE_PREFIX, Stop, final_status, position, status};
 use crate::feed::{Feed, Position, Update};
@@ -93,8 +94,9 @@ struct Follower<'a> {
 impl Follower<'_> {
     async fn run(&self) -> Result<(), TransferError> {
         let mut intent = if self.options.restart { Intent::Restart } else { Intent::Resume };
+        let mut pacing = Pacing::default();
         loop {
-            let Err(stop) = self.attempt(&mut intent).await;
+            let Err(stop) = self.attempt(&mut intent, &mut pacing).await;
             match stop {
                 Stop::Promoted => return Ok(()),
                 Stop::NeedsSnapshot(cause) => {
@@ -108,15 +110,8 @@ impl Follower<'_> {
         }
     }
 
-    async fn attempt(&self, intent: &mut Intent) -> Result<Infallible, Stop> {
-        let standby = load::check_importable(&self.migration.target).await?;
-        let (member, head) = source::current_member(&self.migration.source).await?;
-        let resume_at = plan_start(&standby, head, *intent)?;
-        self.report.send_modify(|status| status.source_cluster_id = Some(format!("{:x}", head.cluster_id)));
-        let (import, position) = match resume_at {
-            Some(position) => (Import::resume(&self.migration.target, &standby), position),
-            None => self.load_snapshot(&member, head.cluster_id).await?,
-        };
+    async fn attempt(&self, intent: &mut Intent, pacing: &mut Pacing) -> Result<Infallible, Stop> {
+        let (import, position, head) = self.open_import(*intent, pacing).await?;
         *intent = Intent::Resume;
         self.report.send_modify(|status| record_source_revision(status, head.revision));
         self.report_revision(position.revision);
@@ -124,6 +119,40 @@ impl Follower<'_> {
             stop = self.replay(&import, position) => stop,
             stop = self.mirror_compaction(&import) => stop,
         }
+    }
+
+    /// Resumes the import or loads a snapshot. Returns the import, its position and the position of the source.
+    async fn open_import(
+        &self,
+        intent: Intent,
+        pacing: &mut Pacing,
+    ) -> Result<(Import, Position, Position), Stop> {
+        loop {
+            let standby = load::check_importable(&self.migration.target).await?;
+            let (member, head) = source::current_member(&self.migration.source).await?;
+            let resume_at = plan_start(&standby, head, intent)?;
+            self.report
+                .send_modify(|status| status.source_cluster_id = Some(format!("{:x}", head.cluster_id)));
+            if let Some(position) = resume_at {
+                return Ok((Import::resume(&self.migration.target, &standby), position, head));
+            }
+            let now = Instant::now();
+            if pacing.remaining(now).is_zero() {
+                let loaded = self.load_snapshot(&member, head.cluster_id).await;
+                pacing.record(now, Instant::now());
+                return loaded.map(|(import, position)| (import, position, head));
+            }
+            // Either cluster may change during the pause, so the plan is made again.
+            self.pause(pacing.remaining(now)).await;
+        }
+    }
+
+    async fn pause(&self, delay: Duration) {
+        let note = format!("pausing for {:.0} s before the next snapshot", delay.as_secs_f64().ceil());
+        self.report.send_modify(|status| {
+            status.error = Some(status.error.take().map_or(note.clone(), |error| format!("{error}; {note}")));
+        });
+        sleep(delay).await;
     }
 
     async fn load_snapshot(&self, member: &Client, cluster_id: u64) -> Result<(Import, Position), Stop> {

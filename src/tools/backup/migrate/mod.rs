@@ -6,6 +6,7 @@
 mod follow;
 mod keys;
 mod lag;
+mod pacing;
 mod promote;
 mod rules;
 mod source;

@@ -14,6 +14,8 @@ use crate::feed::{self, Position, ZERO};
 use crate::load::blocking;
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+/// Older releases cannot report their auth status.
+const VERSION_MIN: (u64, u64) = (3, 5);
 
 pub(super) fn denied(cause: impl std::fmt::Display) -> TransferError {
     FailureReason::SourceDenied.error(format!(
@@ -44,6 +46,18 @@ pub(super) async fn current_member(source: &Client) -> Result<(Client, Position)
         }
     }
     Err(unavailable(last))
+}
+
+/// Accepts a version that it cannot parse, because a compatible server may have its own scheme.
+pub(super) fn check_version(version: &str) -> Result<(), TransferError> {
+    let mut numbers = version.split('.').map(|number| number.parse::<u64>().ok());
+    if numbers.next().flatten().zip(numbers.next().flatten()).is_none_or(|found| found >= VERSION_MIN) {
+        return Ok(());
+    }
+    let (major, minor) = VERSION_MIN;
+    Err(FailureReason::UnsupportedVersion.error(format!(
+        "the source runs etcd {version}, but a migration needs {major}.{minor} or later; upgrade the source first"
+    )))
 }
 
 pub(super) async fn auth_status(member: &Client) -> Result<pb::AuthStatusResponse, TransferError> {
@@ -93,6 +107,7 @@ impl SnapshotFile {
         directory: &Path,
         progress: impl Fn(u64, u64),
     ) -> Result<SnapshotFile, TransferError> {
+        check_version(&member.status().await.map_err(failure)?.version)?;
         let cannot_write = |error: io::Error| {
             FailureReason::LocalIoError.error(format!(
                 "cannot save the source's snapshot in {directory:?}: {error}; set --scratch-dir to a writable \

@@ -12,6 +12,7 @@ use prost::Message;
 use super::follow::{Intent, plan_start};
 use super::keys::LiveKeys;
 use super::lag::Lag;
+use super::pacing::Pacing;
 use super::rules::{Cutover, Key, Refusal};
 use super::*;
 use crate::feed::Change;
@@ -154,4 +155,27 @@ fn lag_is_the_age_of_the_newest_sample_reached() {
     let measured = [(5, 9), (5, 19), (5, 20), (60, 20)]
         .map(|(now, revision)| lag.measure(at(now), revision).map(|lag| lag.as_secs()));
     assert_eq!(measured, [None, Some(4), Some(0), Some(55)]);
+}
+
+#[test]
+fn only_versions_before_3_5_are_refused() {
+    let is_supported = |version| source::check_version(version).is_ok();
+    assert_eq!(["2.3.8", "3.4.23"].map(is_supported), [false; 2]);
+    assert_eq!(["3.5.0", "3.10.1", "4.0.0-alpha.0", "custom", ""].map(is_supported), [true; 5]);
+}
+
+#[test]
+fn the_pause_between_snapshots_grows_until_one_lasts() {
+    let (mut now, mut pacing) = (Instant::now(), Pacing::default());
+    assert_eq!(pacing.remaining(now), Duration::ZERO);
+    let mut pause_after = |idle, duration| {
+        let started = now + pacing.remaining(now) + Duration::from_secs(idle);
+        now = started + Duration::from_secs(duration);
+        pacing.record(started, now);
+        pacing.remaining(now).as_secs()
+    };
+    assert_eq!([0; 8].map(|idle| pause_after(idle, 1)), [5, 10, 20, 40, 80, 160, 300, 300]);
+    assert_eq!(pause_after(0, 1000), 1000, "a slow download");
+    assert_eq!(pause_after(0, 1), 300);
+    assert_eq!(pause_after(3600, 1), 5);
 }
