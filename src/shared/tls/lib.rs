@@ -20,6 +20,7 @@ mod stream;
 mod tests;
 mod trust;
 mod verifier;
+mod web;
 mod workers;
 
 pub use acceptor::{Acceptor, ServerOptions};
@@ -34,6 +35,8 @@ pub use rejection::{CertificateRejection, Side};
 pub use reload::{FileStatus, digest};
 pub use self_signed::ensure_self_signed;
 pub use stream::{Socket, Stream};
+#[doc(hidden)]
+pub use web::WebTrust;
 pub use workers::Workers;
 
 /// The route at which a member reports the [`digest`] of each TLS file in use, as a JSON object by path.

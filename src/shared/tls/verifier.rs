@@ -52,7 +52,7 @@ impl Verifier {
 }
 
 /// Unlike rustls's function of this name, accepts X.509 v1 certificates.
-fn verify_tls12_signature(
+pub(crate) fn verify_tls12_signature(
     message: &[u8],
     certificate: &[u8],
     signed: &DigitallySignedStruct,
@@ -68,7 +68,7 @@ fn verify_tls12_signature(
     }
 }
 
-fn verify_tls13_signature(
+pub(crate) fn verify_tls13_signature(
     message: &[u8],
     certificate: &[u8],
     signed: &DigitallySignedStruct,

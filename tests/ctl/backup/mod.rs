@@ -6,6 +6,9 @@ mod golden;
 mod histories;
 mod model;
 mod object_stores;
+mod rotation;
+mod scripted_s3;
+mod store_faults;
 
 use std::fs;
 use std::time::Duration;

@@ -9,17 +9,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::transfer::{FailureReason as Reason, Provider, StoreUrl, check_endpoint, check_name};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use kvorum_tls::WebTrust;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 
-use super::{Store, describe};
+use super::backend::{Backend, Quirks};
+use super::error::{describe, is_out_of_space};
+use super::http::Connector;
+use super::{Store, retry};
 use crate::Result;
 
+/// The library reads this file only once. It rereads the token files of AWS and Azure by itself.
+const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+
+#[derive(Clone)]
 pub struct StoreConfig {
     pub url: StoreUrl,
     pub endpoint: Option<String>,
@@ -31,7 +39,7 @@ pub struct StoreConfig {
     pub sse_kms_key_id: Option<String>,
     /// Allows credentials from the platform, which may involve its metadata service.
     pub workload_identity: bool,
-    /// How long a request may stall, and how long it is retried.
+    /// How long a request may make no progress, and how long other failures are retried.
     pub timeout: Duration,
     pub environment: BTreeMap<String, String>,
 }
@@ -41,7 +49,9 @@ impl StoreConfig {
     pub fn create(&self) -> Result<Store> {
         if self.url.provider == Provider::File && self.validate().is_ok() {
             create_directory(&self.directory()).map_err(|error| {
-                Reason::StoreUnavailable.error(format!("cannot create {}: {error}", self.url))
+                let reason =
+                    if is_out_of_space(&error) { Reason::StoreFull } else { Reason::StoreUnavailable };
+                reason.error(format!("cannot create {}: {error}", self.url))
             })?;
         }
         self.open()
@@ -56,16 +66,22 @@ impl StoreConfig {
                 Reason::StoreNotFound.error(format!("{} is not a directory; correct the URL", self.url))
             );
         }
-        // This fails only if a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let is_secret =
             |name: &str| ["_KEY", "_SECRET", "_TOKEN", "_BASE64"].iter().any(|end| name.ends_with(end));
         let secrets: Vec<_> =
             self.variables().filter(|(name, _)| is_secret(name)).map(|(_, value)| value.to_owned()).collect();
-        let objects = self.build(self.client_options()?).map_err(|error| {
-            Reason::InvalidArgument.error(format!("cannot open {}: {}", self.url, describe(&error, &secrets)))
-        })?;
-        Ok(Store { url: self.url.clone(), objects, secrets })
+        let trust = WebTrust::load(self.ca_file.clone())
+            .map_err(|error| Reason::InvalidArgument.error(format!("--store-cacert: {error}")))?;
+        let backend =
+            Backend::new(self.clone(), Connector { trust, timeout: self.timeout }).map_err(|error| {
+                Reason::InvalidArgument.error(format!(
+                    "cannot open {}: {}",
+                    self.url,
+                    describe(&error, &secrets)
+                ))
+            })?;
+        let root = (self.url.provider == Provider::File).then(|| self.directory());
+        Ok(Store { url: self.url.clone(), backend, root, lists_in_order: self.lists_in_order(), secrets })
     }
 
     fn directory(&self) -> PathBuf {
@@ -81,6 +97,10 @@ impl StoreConfig {
             Provider::Azure => name.starts_with("AZURE_"),
             Provider::File => false,
         })
+    }
+
+    fn variable(&self, wanted: &str) -> Option<&str> {
+        self.variables().find_map(|(name, value)| (name == wanted).then_some(value))
     }
 
     fn validate(&self) -> Result<(), String> {
@@ -124,14 +144,14 @@ impl StoreConfig {
         let choices: &[&[&str]] = match self.url.provider {
             Provider::File => return Ok(()),
             Provider::S3 => &[&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]],
-            Provider::Gcs => &[&["GOOGLE_SERVICE_ACCOUNT_KEY"], &["GOOGLE_APPLICATION_CREDENTIALS"]],
+            Provider::Gcs => &[&["GOOGLE_SERVICE_ACCOUNT_KEY"], &[GOOGLE_KEY_FILE]],
             Provider::Azure => &[
                 &["AZURE_STORAGE_ACCOUNT_KEY"],
                 &["AZURE_STORAGE_SAS_TOKEN"],
                 &["AZURE_TENANT_ID", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET"],
             ],
         };
-        let is_set = |wanted: &&str| self.variables().any(|(name, _)| name == *wanted);
+        let is_set = |wanted: &&str| self.variable(wanted).is_some();
         if self.workload_identity || choices.iter().any(|names| names.iter().all(is_set)) {
             return Ok(());
         }
@@ -143,25 +163,37 @@ impl StoreConfig {
         )))
     }
 
-    fn client_options(&self) -> Result<ClientOptions> {
-        let options = ClientOptions::new()
-            .with_allow_http(self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://")))
-            .with_timeout_disabled()
-            .with_read_timeout(self.timeout);
-        let Some(path) = &self.ca_file else { return Ok(options) };
-        let invalid = |problem: &dyn std::fmt::Display| {
-            Reason::InvalidArgument.error(format!("--store-cacert={}: {problem}", path.display()))
-        };
-        let pem = std::fs::read(path).map_err(|error| invalid(&error))?;
-        let certificates = Certificate::from_pem_bundle(&pem).map_err(|error| invalid(&error))?;
-        if certificates.is_empty() {
-            return Err(invalid(&"the file must contain a PEM certificate"));
-        }
-        Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
+    pub(super) fn read_credential_file(&self) -> Option<Vec<u8>> {
+        std::fs::read(self.variable(GOOGLE_KEY_FILE)?).ok()
     }
 
-    fn build(&self, options: ClientOptions) -> object_store::Result<Arc<dyn ObjectStore>> {
-        let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..Default::default() };
+    fn is_amazon(&self) -> bool {
+        let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+        let endpoint =
+            self.endpoint.as_deref().or_else(|| variables.iter().find_map(|name| self.variable(name)));
+        self.url.provider == Provider::S3 && endpoint.is_none_or(|url| host(url).ends_with(".amazonaws.com"))
+    }
+
+    /// Amazon guarantees the order, except in directory buckets. A compatible service might not.
+    fn lists_in_order(&self) -> bool {
+        self.is_amazon() && !self.url.bucket.ends_with("--x-s3") && !self.url.bucket.ends_with("--xa-s3")
+    }
+
+    /// Amazon S3 always accepts checksums, but some compatible services reject them.
+    pub(super) fn initial_quirks(&self) -> Quirks {
+        let checksums = self.is_amazon() || self.variable("AWS_CHECKSUM_ALGORITHM").is_some();
+        Quirks { checksums, single_deletes: false }
+    }
+
+    pub(super) fn build(
+        &self,
+        http: &Connector,
+        quirks: Quirks,
+    ) -> object_store::Result<Arc<dyn ObjectStore>> {
+        let is_plain = self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
+        let (options, http) = (ClientOptions::new().with_allow_http(is_plain), http.clone());
+        // `http` repeats failed requests. This covers errors that S3 reports in the body of a 200.
+        let backoff = BackoffConfig { max_backoff: retry::DELAY_MAX, ..Default::default() };
         let retry = RetryConfig { backoff, max_retries: 1000, retry_timeout: self.timeout };
         let bucket = &self.url.bucket;
         let objects: Box<dyn ObjectStore> = match self.url.provider {
@@ -169,15 +201,19 @@ impl StoreConfig {
                 let directory = LocalFileSystem::new_with_prefix(self.directory())?;
                 return Ok(Arc::new(directory.with_fsync(true).with_automatic_cleanup(true)));
             }
-            Provider::S3 => Box::new(self.s3(options).with_retry(retry).build()?),
+            Provider::S3 => {
+                Box::new(self.s3(options, quirks).with_http_connector(http).with_retry(retry).build()?)
+            }
             Provider::Gcs => {
-                let builder = GoogleCloudStorageBuilder::new().with_client_options(options);
+                let builder =
+                    GoogleCloudStorageBuilder::new().with_client_options(options).with_http_connector(http);
                 let flags = [("base_url", &self.endpoint)];
                 let builder = self.configure(builder, GoogleCloudStorageBuilder::with_config, &flags);
                 Box::new(builder.with_bucket_name(bucket).with_retry(retry).build()?)
             }
             Provider::Azure => {
-                let builder = MicrosoftAzureBuilder::new().with_client_options(options);
+                let builder =
+                    MicrosoftAzureBuilder::new().with_client_options(options).with_http_connector(http);
                 let flags = [("endpoint", &self.endpoint), ("account_name", &self.account)];
                 let builder = self.configure(builder, MicrosoftAzureBuilder::with_config, &flags);
                 Box::new(builder.with_container_name(bucket).with_retry(retry).build()?)
@@ -186,19 +222,22 @@ impl StoreConfig {
         Ok(Arc::new(PrefixStore::new(objects, Path::parse(&self.url.prefix)?)))
     }
 
-    fn s3(&self, options: ClientOptions) -> AmazonS3Builder {
+    fn s3(&self, options: ClientOptions, quirks: Quirks) -> AmazonS3Builder {
         let mut builder = AmazonS3Builder::new().with_client_options(options);
+        if quirks.checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
         let mut endpoint = self.endpoint.clone();
         if self.virtual_hosted {
             builder = builder.with_config(AmazonS3ConfigKey::VirtualHostedStyleRequest, "true");
-            let bucket = format!("://{}.", self.url.bucket);
-            endpoint = endpoint.map(|url| url.trim_end_matches('/').replacen("://", &bucket, 1));
+            endpoint = endpoint.map(|url| virtual_hosted_endpoint(&url, &self.url.bucket));
         }
         let flags = [
             ("aws_endpoint_url_s3", &endpoint),
             ("region", &self.region),
             ("server_side_encryption", &self.sse),
             ("sse_kms_key_id", &self.sse_kms_key_id),
+            ("disable_bulk_delete", &quirks.single_deletes.then(|| "true".to_owned())),
         ];
         self.configure(builder, AmazonS3Builder::with_config, &flags).with_bucket_name(&self.url.bucket)
     }
@@ -217,6 +256,20 @@ impl StoreConfig {
                 Err(_) => builder,
             }
         })
+    }
+}
+
+fn host(endpoint: &str) -> &str {
+    let authority = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
+    authority.split([':', '/']).next().unwrap_or_default()
+}
+
+/// Puts the bucket in front of the endpoint's host, unless it is already there.
+fn virtual_hosted_endpoint(endpoint: &str, bucket: &str) -> String {
+    let (endpoint, label) = (endpoint.trim_end_matches('/'), format!("{bucket}."));
+    match host(endpoint).to_lowercase().starts_with(&label.to_lowercase()) {
+        true => endpoint.to_owned(),
+        false => endpoint.replacen("://", &format!("://{label}"), 1),
     }
 }
 
@@ -243,10 +296,10 @@ fn create_directory(path: &std::path::Path) -> std::io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn config(url: &str, variables: &[(&str, &str)]) -> StoreConfig {
+    pub(in crate::store) fn config(url: &str, variables: &[(&str, &str)]) -> StoreConfig {
         StoreConfig {
             url: url.parse().unwrap(),
             endpoint: Some("http://localhost:1/".to_owned()),
@@ -286,7 +339,7 @@ mod tests {
                 &[("AWS_REGION", "variable"), ("AWS_BUCKET", "other"), ("AWS_ROLE_ARN", "role\n")],
             )
         };
-        let builder = config.s3(ClientOptions::new());
+        let builder = config.s3(ClientOptions::new(), Quirks::default());
         let values = [
             "region",
             "bucket",
@@ -297,6 +350,33 @@ mod tests {
         ]
         .map(|key| builder.get_config_value(&key.parse().unwrap()).unwrap());
         assert_eq!(values, ["flag", "b", "role", "http://b.localhost:1", "aws:kms", "key"]);
+    }
+
+    #[test]
+    fn a_virtual_hosted_endpoint_has_the_bucket_once() {
+        for (endpoint, expected) in [
+            ("https://s3.test:9000/", "https://db.s3.test:9000"),
+            ("https://db.s3.test:9000/", "https://db.s3.test:9000"),
+            ("https://db-store.test", "https://db.db-store.test"),
+            ("http://db:9000", "http://db.db:9000"),
+        ] {
+            assert_eq!(virtual_hosted_endpoint(endpoint, "db"), expected);
+        }
+    }
+
+    #[test]
+    fn only_amazon_gets_checksums_from_the_start() {
+        for (endpoint, variables, expected) in [
+            (None, &[][..], Some("sha256")),
+            (Some("https://s3.eu-west-1.amazonaws.com:443/"), &[], Some("sha256")),
+            (Some("https://s3.test"), &[], None),
+            (None, &[("AWS_ENDPOINT_URL", "https://s3.test")], None),
+            (Some("https://s3.test"), &[("AWS_CHECKSUM_ALGORITHM", "crc64nvme")], Some("crc64nvme")),
+        ] {
+            let config = StoreConfig { endpoint: endpoint.map(Into::into), ..config("s3://b", variables) };
+            let builder = config.s3(ClientOptions::new(), config.initial_quirks());
+            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::Checksum).as_deref(), expected);
+        }
     }
 
     #[test]

@@ -1,27 +1,43 @@
 //! A bucket prefix or a directory. Paths are relative to it, and errors have a reason and no credentials.
 
+mod backend;
 mod config;
+mod directory;
+mod download;
+mod error;
+mod http;
+mod listing;
+mod retry;
+mod upload;
 
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use kvorum_core::transfer::{FailureReason as Reason, StoreUrl, TransferError};
+use kvorum_core::transfer::{FailureReason as Reason, Provider, StoreUrl, TransferError};
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{Error, MultipartUpload, ObjectStoreExt, PutMode};
 
+use backend::Backend;
 pub use config::StoreConfig;
+use directory::local_error;
 
 use crate::Result;
+use crate::load::blocking;
 
 pub struct Store {
     pub(crate) url: StoreUrl,
-    objects: Arc<dyn ObjectStore>,
+    backend: Backend,
+    /// The location of a directory store.
+    root: Option<PathBuf>,
+    lists_in_order: bool,
     /// Some services repeat a request's headers in their errors.
     secrets: Vec<String>,
 }
 
+/// A listed object. A directory store reports no size and no time for the `.zst` files of the archive.
 pub(crate) struct Object {
     pub path: String,
     pub size: u64,
@@ -29,18 +45,37 @@ pub(crate) struct Object {
 }
 
 impl Store {
+    /// Lists the objects below a directory, in any order.
     pub(crate) fn list(&self, directory: &'static str) -> impl Stream<Item = Result<Object>> {
-        let objects = self.objects.list(Some(&Path::from(directory)));
-        objects.map_err(move |error| self.error("list", directory, &error)).map_ok(|object| Object {
-            path: object.location.into(),
-            size: object.size,
-            modified: Timestamp::from_second(object.last_modified.timestamp()).unwrap_or_default(),
-        })
+        let objects = match &self.root {
+            Some(root) => directory::list(root, directory).map_err(local_error).boxed(),
+            None => {
+                let (objects, prefix) = (self.backend.objects(), Path::from(directory));
+                let objects = match self.lists_in_order {
+                    true => listing::list(objects, prefix).boxed(),
+                    false => objects.list(Some(&prefix)),
+                };
+                let objects = objects.map_ok(|object| Object {
+                    path: object.location.into(),
+                    size: object.size,
+                    modified: Timestamp::from_second(object.last_modified.timestamp()).unwrap_or_default(),
+                });
+                objects.boxed()
+            }
+        };
+        objects.map_err(move |error| self.error("list", directory, &error))
     }
 
     /// Reads a small object, if it exists.
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
-        let read = async { self.objects.get(&Path::parse(path)?).await?.bytes().await };
+        let read = async {
+            let objects = self.backend.objects();
+            if self.root.is_some() {
+                return objects.get(&Path::parse(path)?).await?.bytes().await;
+            }
+            let (_, chunks) = download::open(objects, path).await?;
+            Ok(chunks.try_collect::<Vec<_>>().await?.concat().into())
+        };
         match read.await.map_err(|error| self.error("read", path, &error)) {
             Err(error) if error.reason == Reason::BackupNotFound => Ok(None),
             result => result.map(Some),
@@ -50,90 +85,111 @@ impl Store {
     /// Returns the size and the contents of a large object.
     pub(crate) async fn stream(&self, path: &str) -> Result<(u64, impl Stream<Item = Result<Bytes>>)> {
         let failed = move |error| self.error("read", path, &error);
-        let object = async { self.objects.get(&Path::parse(path)?).await }.await.map_err(failed)?;
-        let contents = match object.payload {
-            // The library reads files in 8 kB chunks, which is slow.
-            object_store::GetResultPayload::File(file, _) => crate::pipe::read_file(file)
-                .map_err(|error| Error::Generic { store: "file", source: error.into() })
-                .boxed(),
-            object_store::GetResultPayload::Stream(stream) => stream,
-        };
-        Ok((object.meta.size, contents.map_err(failed)))
+        let (size, chunks) = download::open(self.backend.objects(), path).await.map_err(failed)?;
+        Ok((size, chunks.map_err(failed)))
     }
 
     /// Writes an object atomically and durably.
     pub(crate) async fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
-        let result = self.objects.put(&Path::from(path), bytes.into()).await;
-        result.map(drop).map_err(|error| self.error("write", path, &error))
+        self.write(path, bytes, PutMode::Overwrite).await.map_err(|error| self.error("write", path, &error))
     }
 
     /// Writes an object unless it exists, and returns what the store holds afterwards.
     pub(crate) async fn put_if_absent(&self, path: &str, bytes: Bytes) -> Result<Bytes> {
         // Some services have no conditional writes, and some file systems no hard links. The read below decides.
-        let _ = self.objects.put_opts(&Path::from(path), bytes.clone().into(), PutMode::Create.into()).await;
+        let _ = self.write(path, bytes.clone(), PutMode::Create).await;
         match self.get(path).await? {
             Some(stored) => Ok(stored),
             None => self.put(path, bytes.clone()).await.map(|()| bytes),
         }
     }
 
+    async fn write(&self, path: &str, bytes: Bytes, mode: PutMode) -> Result<(), Error> {
+        let location = Path::from(path);
+        loop {
+            let (may_add_checksums, objects) = (self.may_add_checksums(), self.backend.objects());
+            match objects.put_opts(&location, bytes.clone().into(), mode.clone().into()).await {
+                Err(error) if may_add_checksums && error::demands_checksum(&error) => {
+                    self.backend.enable(|quirks| quirks.checksums = true)?
+                }
+                result => return result.map(drop).inspect_err(|_| self.remove_empty_parents(path)),
+            }
+        }
+    }
+
+    /// Starts an upload in parts. No object and no other upload may have this path.
     pub(crate) async fn start_upload(&self, path: &str) -> Result<Box<dyn MultipartUpload>> {
-        self.objects.put_multipart(&Path::from(path)).await.map_err(|error| self.error("write", path, &error))
+        let upload =
+            self.open_upload(Path::from(path)).await.inspect_err(|_| self.remove_empty_parents(path));
+        upload.map_err(|error| self.error("write", path, &error))
+    }
+
+    async fn open_upload(&self, path: Path) -> Result<Box<dyn MultipartUpload>, Error> {
+        if self.may_add_checksums() {
+            match upload::probe(&*self.backend.objects(), &path).await {
+                Err(error) if error::demands_checksum(&error) => {
+                    self.backend.enable(|quirks| quirks.checksums = true)?
+                }
+                result => result?,
+            }
+        }
+        let objects = self.backend.objects();
+        let inner = objects.put_multipart(&path).await?;
+        Ok(match &self.root {
+            Some(root) => Box::new(directory::Upload::new(inner, root, path.as_ref())),
+            None => Box::new(upload::Upload { inner, objects, path }),
+        })
+    }
+
+    fn may_add_checksums(&self) -> bool {
+        self.url.provider == Provider::S3 && !self.backend.quirks().checksums
     }
 
     /// Deletes objects in any order. A missing object is not an error.
     pub(crate) async fn delete(&self, paths: impl IntoIterator<Item = String>) -> Result<()> {
         let paths: Vec<_> = paths.into_iter().map(Path::from).collect();
-        let mut results = self.objects.delete_stream(stream::iter(paths).map(Ok).boxed());
+        self.delete_paths(paths).await.map_err(|error| self.error("delete", "objects", &error))
+    }
+
+    async fn delete_paths(&self, paths: Vec<Path>) -> Result<(), Error> {
+        let delete =
+            |paths: Vec<Path>| self.backend.objects().delete_stream(stream::iter(paths).map(Ok).boxed());
+        if self.url.provider == Provider::S3 && !self.backend.quirks().single_deletes {
+            match delete(paths.clone()).map_ok(drop).try_collect().await {
+                Err(error) if error::may_lack_bulk_delete(&error) => {
+                    self.backend.enable(|quirks| quirks.single_deletes = true)?
+                }
+                result => return result,
+            }
+        }
+        let mut results = delete(paths);
         while let Some(result) = results.next().await {
             match result {
                 Ok(_) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.error("delete", "objects", &error)),
+                Err(error) => return Err(error),
             }
         }
         Ok(())
     }
 
+    /// Removes what killed uploads left in a directory store, if it has not changed for `older_than`. A bucket needs
+    /// a lifecycle rule instead.
+    #[cfg_attr(not(test), expect(dead_code))]
+    pub(crate) async fn remove_stale_uploads(&self, older_than: Duration) -> Result<()> {
+        let Some(root) = self.root.clone() else { return Ok(()) };
+        let result = blocking(move || directory::remove_stale_uploads(&root, older_than)).await;
+        result.map_err(|error| self.error("delete", "unfinished uploads", &local_error(error)))
+    }
+
+    fn remove_empty_parents(&self, path: &str) {
+        if let Some(root) = &self.root {
+            directory::remove_empty_parents(root, &root.join(path));
+        }
+    }
+
     pub(crate) fn error(&self, action: &str, path: &str, error: &Error) -> TransferError {
-        let cause = describe(error, &self.secrets);
-        // The library keeps the HTTP status of a failed list or upload only in its message.
-        let mentions = |texts: &[&str]| texts.iter().any(|text| cause.contains(text));
-        let (reason, advice) = if mentions(&["NoSuchBucket", "ContainerNotFound"]) {
-            (Reason::StoreNotFound, "create the bucket or correct the URL")
-        } else if mentions(&["401 Unauthorized", "403 Forbidden", "AccessDenied", "Permission denied"]) {
-            (Reason::StoreAccessDenied, "check the credentials and their permissions")
-        } else if action == "read" && matches!(error, Error::NotFound { .. }) {
-            (Reason::BackupNotFound, "it does not exist")
-        } else {
-            (Reason::StoreUnavailable, "check the store and its endpoint")
-        };
+        let ((reason, advice), cause) =
+            (error::classify(action, error), error::describe(error, &self.secrets));
         reason.error(format!("cannot {action} {path} in {}; {advice}: {cause}", self.url))
-    }
-}
-
-/// Formats an error with its root cause and without the secrets.
-fn describe(error: &(dyn std::error::Error + 'static), secrets: &[String]) -> String {
-    let mut text = error.to_string();
-    let root = std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string();
-    if !text.contains(&root) {
-        text = format!("{text}: {root}");
-    }
-    // The rest of an XML error may echo the signed request, with a session token that is not in `secrets`.
-    if let Some((head, body)) = text.split_once("<?xml").or_else(|| text.split_once("<Error")) {
-        let element = |tag: &str| body.split_once(tag)?.1.split('<').next();
-        let parts: Vec<&str> = ["<Code>", "<Message>"].into_iter().filter_map(element).collect();
-        text = format!("{head}{}", parts.join(": "));
-    }
-    secrets.iter().fold(text, |text, secret| text.replace(secret, "<redacted>"))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn an_error_keeps_only_the_code_and_message_of_the_response() {
-        let error = std::io::Error::other(
-            "403: <Error><Code>ExpiredToken</Code><Message>Bad key1</Message><Token-0>abc</Token-0></Error>",
-        );
-        assert_eq!(super::describe(&error, &["key1".into()]), "403: ExpiredToken: Bad <redacted>");
     }
 }

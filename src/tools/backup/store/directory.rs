@@ -1,0 +1,258 @@
+//! What a directory store needs beyond the library: a fast listing, and cleanup after failed uploads.
+//!
+//! The library writes an object to a *staging file* `NAME#N` and then renames it. Listings omit staging files.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::{Stream, TryStreamExt, stream};
+use jiff::Timestamp;
+use object_store::{Error, MultipartUpload, PutPayload, PutResult, UploadPart};
+use walkdir::{DirEntry, WalkDir};
+
+use super::Object;
+use crate::layout::{ARCHIVE, BACKUPS};
+use crate::load::blocking;
+
+const LIST_BATCH: usize = 4096;
+
+pub(super) fn local_error(error: io::Error) -> Error {
+    Error::Generic { store: "file", source: error.into() }
+}
+
+/// Lists the files below `root/directory`. A segment costs no system call of its own.
+pub(super) fn list(root: &Path, directory: &'static str) -> impl Stream<Item = io::Result<Object>> + use<> {
+    let start = root.join(directory);
+    let entries = WalkDir::new(&start).min_depth(1).follow_links(true).into_iter();
+    let objects = entries.filter_map(move |entry| {
+        let object = entry.map_err(io::Error::from).and_then(|entry| describe(&start, directory, &entry));
+        unless_missing(object).map(Option::flatten).transpose()
+    });
+    let batches = stream::try_unfold(objects, |mut objects| {
+        blocking(move || {
+            let batch: Vec<_> = objects.by_ref().take(LIST_BATCH).collect();
+            io::Result::Ok((!batch.is_empty()).then(|| (stream::iter(batch), objects)))
+        })
+    });
+    batches.try_flatten()
+}
+
+/// Returns `None` if the entry is not an object.
+fn describe(start: &Path, directory: &str, entry: &DirEntry) -> io::Result<Option<Object>> {
+    let relative = &entry.path().as_os_str().as_encoded_bytes()[start.as_os_str().len()..];
+    let Ok(relative) = str::from_utf8(relative) else { return Ok(None) };
+    if !entry.file_type().is_file() || staged_name(relative).is_some() {
+        return Ok(None);
+    }
+    let path = [directory, relative].concat();
+    if directory == ARCHIVE && path.ends_with(".zst") {
+        return Ok(Some(Object { path, size: 0, modified: Timestamp::UNIX_EPOCH }));
+    }
+    let metadata = entry.metadata()?;
+    let modified = Timestamp::try_from(metadata.modified()?).unwrap_or_default();
+    Ok(Some(Object { path, size: metadata.len(), modified }))
+}
+
+/// Returns the name that a staging file will get, or `None` for any other file.
+fn staged_name(file: &str) -> Option<&str> {
+    let name = file.trim_end_matches(|char: char| char.is_ascii_digit());
+    name.strip_suffix('#').filter(|_| name.len() < file.len())
+}
+
+/// Another process may delete any file at any time.
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Removes the staging files and empty directories that have not changed for `older_than`.
+pub(super) fn remove_stale_uploads(root: &Path, older_than: Duration) -> io::Result<()> {
+    let remove_if_stale = |entry: DirEntry| {
+        let is_directory = entry.file_type().is_dir();
+        if !is_directory && entry.file_name().to_str().and_then(staged_name).is_none() {
+            return Ok(());
+        }
+        // A time in the future is an error here, and counts as recent.
+        if entry.metadata()?.modified()?.elapsed().is_ok_and(|age| age >= older_than) {
+            if is_directory {
+                // This fails unless the directory is empty.
+                let _ = fs::remove_dir(entry.path());
+            } else {
+                fs::remove_file(entry.path())?;
+                remove_empty_parents(root, entry.path());
+            }
+        }
+        io::Result::Ok(())
+    };
+    // Other directories may belong to another store or program.
+    let walk = |directory| WalkDir::new(root.join(directory)).min_depth(1).contents_first(true);
+    let mut entries = [BACKUPS, ARCHIVE].into_iter().flat_map(walk);
+    entries
+        .try_for_each(|entry| unless_missing(entry.map_err(Into::into).and_then(remove_if_stale)).map(drop))
+}
+
+pub(super) fn remove_empty_parents(root: &Path, file: &Path) {
+    let mut parents = file.ancestors().skip(1).take_while(|parent| *parent != root);
+    let _ = parents.try_for_each(fs::remove_dir);
+}
+
+/// An upload to a new path that leaves nothing behind unless it completes.
+///
+/// The library keeps the staging file if the final sync fails, which is when NFS reports a full volume. It also
+/// cleans up a dropped upload in the background, which an exiting process skips.
+#[derive(Debug)]
+pub(super) struct Upload {
+    inner: Box<dyn MultipartUpload>,
+    root: PathBuf,
+    file: PathBuf,
+    is_finished: bool,
+}
+
+impl Upload {
+    pub(super) fn new(inner: Box<dyn MultipartUpload>, root: &Path, path: &str) -> Upload {
+        Upload { inner, root: root.to_owned(), file: root.join(path), is_finished: false }
+    }
+
+    /// If this fails, [`remove_stale_uploads`] removes the staging file later.
+    fn discard(&mut self) {
+        if std::mem::replace(&mut self.is_finished, true) {
+            return;
+        }
+        let siblings = self.file.parent().and_then(|parent| fs::read_dir(parent).ok());
+        for path in siblings.into_iter().flatten().flatten().map(|entry| entry.path()) {
+            if path.to_str().and_then(staged_name).is_some_and(|name| Path::new(name) == self.file) {
+                let _ = fs::remove_file(path);
+            }
+        }
+        // The rename precedes the sync of the directory, which can fail too.
+        let _ = fs::remove_file(&self.file);
+        remove_empty_parents(&self.root, &self.file);
+    }
+}
+
+#[async_trait::async_trait]
+impl MultipartUpload for Upload {
+    fn put_part(&mut self, data: PutPayload) -> UploadPart {
+        self.inner.put_part(data)
+    }
+
+    async fn complete(&mut self) -> Result<PutResult, Error> {
+        let result = self.inner.complete().await;
+        self.is_finished |= result.is_ok();
+        self.discard();
+        result
+    }
+
+    async fn abort(&mut self) -> Result<(), Error> {
+        self.discard();
+        Ok(())
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        self.discard();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::Store;
+    use crate::store::config::tests::config;
+
+    const HOUR: Duration = Duration::from_hours(1);
+
+    fn store_with(files: &[&str]) -> (TempDir, Store) {
+        let root = TempDir::new().unwrap();
+        for file in files.iter().map(|file| root.path().join(file)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "data").unwrap();
+        }
+        let mut config = config(&format!("file://{}", root.path().display()), &[]);
+        config.endpoint = None;
+        (root, config.open().unwrap())
+    }
+
+    fn tree(root: &TempDir) -> Vec<String> {
+        let entries = WalkDir::new(root).min_depth(1).sort_by_file_name().into_iter();
+        entries.map(|entry| entry.unwrap().path().strip_prefix(root).unwrap().display().to_string()).collect()
+    }
+
+    async fn sizes(store: &Store, directory: &'static str) -> Vec<(String, u64)> {
+        let objects = store.list(directory).map_ok(|object| (object.path, object.size));
+        let mut objects: Vec<_> = objects.try_collect().await.unwrap();
+        objects.sort();
+        objects
+    }
+
+    #[tokio::test]
+    async fn a_listing_has_every_object_and_no_staging_file() {
+        let segments: Vec<_> = (0..=LIST_BATCH).map(|index| format!("archive/c/{index:05}.zst")).collect();
+        let mut files =
+            vec!["archive/c/chain.json", "archive/c/9.zst#1", "backups/a/b#12", "backups/a/b#.zst"];
+        files.extend(segments.iter().map(String::as_str));
+        let (root, store) = store_with(&files);
+        for (target, link) in [("a", "backups/linked"), ("missing", "backups/broken")] {
+            std::os::unix::fs::symlink(target, root.path().join(link)).unwrap();
+        }
+        let mut expected: Vec<_> = segments.into_iter().map(|path| (path, 0)).collect();
+        expected.push(("archive/c/chain.json".into(), 4));
+        assert_eq!(sizes(&store, ARCHIVE).await, expected);
+        let expected = ["backups/a/b#.zst", "backups/linked/b#.zst"].map(|path| (path.to_owned(), 4));
+        assert_eq!(sizes(&store, BACKUPS).await, expected);
+        assert_eq!(sizes(&store, "missing").await, []);
+    }
+
+    #[tokio::test]
+    async fn an_unfinished_upload_leaves_nothing() {
+        let (root, store) = store_with(&[]);
+        let start = async || {
+            let mut upload = store.start_upload("backups/a/b").await.unwrap();
+            upload.put_part("data".into()).await.unwrap();
+            upload
+        };
+        let mut aborted = start().await;
+        aborted.abort().await.unwrap();
+        assert_eq!(tree(&root), [""; 0]);
+        drop(start().await);
+        assert_eq!(tree(&root), [""; 0]);
+
+        // A directory in the object's place makes the last step fail.
+        let mut failed = store.start_upload("backups/a/c").await.unwrap();
+        fs::create_dir(root.path().join("backups/a/c")).unwrap();
+        failed.complete().await.unwrap_err();
+        assert_eq!(tree(&root), ["backups", "backups/a", "backups/a/c"]);
+
+        store.start_upload("backups/a/d").await.unwrap().complete().await.unwrap();
+        assert_eq!(sizes(&store, BACKUPS).await, [("backups/a/d".to_owned(), 0)]);
+    }
+
+    #[tokio::test]
+    async fn only_stale_staging_files_and_empty_directories_are_removed() {
+        let old = ["archive/c/1.zst", "archive/c/2.zst#1", "backups/killed/a#2", "other/a#1"];
+        let (root, store) = store_with(&[&old[..], &["backups/running/a#1", "backups/future/a#1"]].concat());
+        for directory in ["backups/empty", "backups/new"] {
+            fs::create_dir(root.path().join(directory)).unwrap();
+        }
+        let touch = |path, time| fs::File::open(root.path().join(path)).unwrap().set_modified(time).unwrap();
+        for path in old.into_iter().chain(["backups/empty", "backups/running"]) {
+            touch(path, SystemTime::now() - 2 * HOUR);
+        }
+        touch("backups/future/a#1", SystemTime::now() + 2 * HOUR);
+        store.remove_stale_uploads(HOUR).await.unwrap();
+        assert_eq!(
+            tree(&root).join(" "),
+            "archive archive/c archive/c/1.zst backups backups/future backups/future/a#1 backups/new \
+             backups/running backups/running/a#1 other other/a#1"
+        );
+    }
+}
