@@ -13,7 +13,7 @@ use object_store::{Error, MultipartUpload, PutPayload, PutResult, UploadPart};
 use walkdir::{DirEntry, WalkDir};
 
 use super::Object;
-use crate::layout::{ARCHIVE, BACKUPS};
+use crate::layout::{ARCHIVE, BACKUPS, HISTORIES};
 use crate::load::blocking;
 
 const LIST_BATCH: usize = 4096;
@@ -90,7 +90,7 @@ pub(super) fn remove_stale_uploads(root: &Path, older_than: Duration) -> io::Res
     };
     // Other directories may belong to another store or program.
     let walk = |directory| WalkDir::new(root.join(directory)).min_depth(1).contents_first(true);
-    let mut entries = [BACKUPS, ARCHIVE].into_iter().flat_map(walk);
+    let mut entries = [BACKUPS, ARCHIVE, HISTORIES].into_iter().flat_map(walk);
     entries
         .try_for_each(|entry| unless_missing(entry.map_err(Into::into).and_then(remove_if_stale)).map(drop))
 }
