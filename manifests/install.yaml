@@ -61,6 +61,10 @@ spec:
       name: Backup-ID
       priority: 1
       type: string
+    - jsonPath: .status.history
+      name: History
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -790,6 +794,13 @@ spec:
                     nullable: true
                     pattern: ^[-A-Za-z0-9_]+$
                     type: string
+                  timeoutSeconds:
+                    description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   url:
                     description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                     maxLength: 1024
@@ -801,7 +812,7 @@ spec:
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
@@ -837,6 +848,9 @@ spec:
             description: Progress and result of the backup. Only the operator writes it.
             nullable: true
             properties:
+              adopted:
+                description: True if this resource took no snapshot, but verified the stored backup that its annotation `kvorum.dev/backup-id` names.
+                type: boolean
               backupId:
                 description: Name of the backup in the store.
                 nullable: true
@@ -893,6 +907,10 @@ spec:
                 maximum: 2147483647.0
                 minimum: -2147483648.0
                 type: integer
+              history:
+                description: ID of the history that the backup belongs to. Absent if Kvorum 0.2 took it.
+                nullable: true
+                type: string
               lastFailure:
                 description: The most recent failed attempt.
                 nullable: true
@@ -918,7 +936,7 @@ spec:
                 format: int64
                 type: integer
               oldestRetainedTime:
-                description: Snapshot time of the schedule's oldest backup that remained in the store after retention.
+                description: Snapshot time of the schedule's oldest backup of this history that remained in the store after retention.
                 format: date-time
                 nullable: true
                 type: string
@@ -956,6 +974,53 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              suspect:
+                description: Why the data may be wrong, such as a CORRUPT alarm. A suspect backup does not count as the last successful one, and deletes no older backup.
+                nullable: true
+                type: string
+              unrelatedHistories:
+                description: Histories in the store that the cluster did not continue at the time of the backup. Absent if the store was not checked.
+                nullable: true
+                properties:
+                  count:
+                    description: Number of unrelated histories, including those that `newest` omits.
+                    format: int64
+                    type: integer
+                  newest:
+                    description: The newest of them, newest first. `kvorumctl backup list` shows all.
+                    items:
+                      description: The newest point of one history.
+                      properties:
+                        id:
+                          description: 'ID of the history: 16 hexadecimal digits.'
+                          type: string
+                        revision:
+                          description: Newest stored revision.
+                          format: int64
+                          type: integer
+                        snapshotBytes:
+                          description: Uncompressed size of the newest backup, in bytes.
+                          format: int64
+                          type: integer
+                        time:
+                          description: Time of the newest stored point.
+                          format: date-time
+                          type: string
+                      required:
+                      - id
+                      - revision
+                      - snapshotBytes
+                      - time
+                      type: object
+                    type: array
+                  updateTime:
+                    description: When the operator last changed this report.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - updateTime
+                type: object
             type: object
             x-kubernetes-map-type: atomic
         required:
@@ -1028,6 +1093,14 @@ spec:
           spec:
             description: When and where to back up a cluster. Backups of one schedule never overlap.
             properties:
+              acknowledgedHistories:
+                description: IDs of unrelated histories that you expect in the store, from `status.unrelatedHistories`. Any other one makes the condition `HistoriesKnown` false. Quote each ID. This field deletes nothing.
+                items:
+                  maxLength: 16
+                  pattern: ^[0-9a-f]{16}$
+                  type: string
+                maxItems: 256
+                type: array
               archive:
                 description: Archives every change, for point-in-time recovery. Set it to `{}` to enable it.
                 nullable: true
@@ -1689,13 +1762,13 @@ spec:
                 - message: 'spec.retention is empty: set keepLast or maxAge, or remove it to keep all backups'
                   rule: has(self.keepLast) || has(self.maxAge)
               schedule:
-                description: Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`.
+                description: Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@midnight`, `@weekly`, `@monthly`, `@yearly` or `@annually`.
                 maxLength: 256
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''spec.schedule is '' + self + '': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @weekly, @monthly or @yearly'''
-                  rule: self.matches('^(@(hourly|daily|weekly|monthly|yearly)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')
+                - messageExpression: '''spec.schedule is '' + self + '': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually'''
+                  rule: self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')
               startingDeadlineSeconds:
                 description: Skips a backup that cannot start within this many seconds of its scheduled time. By default, the most recent missed backup starts as soon as possible.
                 format: int32
@@ -1780,6 +1853,13 @@ spec:
                     nullable: true
                     pattern: ^[-A-Za-z0-9_]+$
                     type: string
+                  timeoutSeconds:
+                    description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   url:
                     description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                     maxLength: 1024
@@ -1791,7 +1871,7 @@ spec:
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
@@ -1846,8 +1926,23 @@ spec:
                 description: Name of the KvorumBackup in progress.
                 nullable: true
                 type: string
+              archiver:
+                description: The archiver that last responded to the operator.
+                nullable: true
+                properties:
+                  podName:
+                    description: Name of the Pod.
+                    type: string
+                  unreachableSince:
+                    description: When it stopped responding. After 15 seconds, the operator replaces it on another node.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - podName
+                type: object
               conditions:
-                description: '`Ready` is true while backups are scheduled and none is failing. `Archiving` is true while changes reach the store, and is absent without `spec.archive`.'
+                description: '`Ready` is true while backups are scheduled and none is failing or suspect. `Archiving` is true while changes reach the store, and is absent without `spec.archive`. `HistoriesKnown` is false while the store has an unrelated history that is not in `spec.acknowledgedHistories`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1911,7 +2006,7 @@ spec:
                 nullable: true
                 type: string
               lastSuccessfulTime:
-                description: When a backup last succeeded.
+                description: When a backup last succeeded. Suspect and adopted backups do not count.
                 format: date-time
                 nullable: true
                 type: string
@@ -1937,6 +2032,38 @@ spec:
                     description: Earliest time that you can restore to.
                     format: date-time
                     type: string
+                  gaps:
+                    description: The ten newest periods in which you can restore to a revision but not to a time, oldest first.
+                    items:
+                      description: A period in which no archiver was following the cluster. The times on both ends can be restored.
+                      properties:
+                        endRevision:
+                          description: Last revision that may have been written in the gap.
+                          format: int64
+                          type: integer
+                        endTime:
+                          description: First time after the gap, rounded up.
+                          format: date-time
+                          type: string
+                        startRevision:
+                          description: Revision of the cluster at the start.
+                          format: int64
+                          type: integer
+                        startTime:
+                          description: Last time before the gap, rounded down.
+                          format: date-time
+                          type: string
+                      required:
+                      - endRevision
+                      - endTime
+                      - startRevision
+                      - startTime
+                      type: object
+                    type: array
+                  history:
+                    description: ID of the history that is archived. Absent if the archiver runs Kvorum 0.2, which records no gaps.
+                    nullable: true
+                    type: string
                   lastRevision:
                     description: Newest revision that you can restore to.
                     format: int64
@@ -1950,6 +2077,49 @@ spec:
                 - firstTime
                 - lastRevision
                 - lastTime
+                type: object
+              unrelatedHistories:
+                description: Histories in the store that the cluster does not continue, as last reported by a backup or the archiver. Absent until one of them has checked the store.
+                nullable: true
+                properties:
+                  count:
+                    description: Number of unrelated histories, including those that `newest` omits.
+                    format: int64
+                    type: integer
+                  newest:
+                    description: The newest of them, newest first. `kvorumctl backup list` shows all.
+                    items:
+                      description: The newest point of one history.
+                      properties:
+                        id:
+                          description: 'ID of the history: 16 hexadecimal digits.'
+                          type: string
+                        revision:
+                          description: Newest stored revision.
+                          format: int64
+                          type: integer
+                        snapshotBytes:
+                          description: Uncompressed size of the newest backup, in bytes.
+                          format: int64
+                          type: integer
+                        time:
+                          description: Time of the newest stored point.
+                          format: date-time
+                          type: string
+                      required:
+                      - id
+                      - revision
+                      - snapshotBytes
+                      - time
+                      type: object
+                    type: array
+                  updateTime:
+                    description: When the operator last changed this report.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - updateTime
                 type: object
             type: object
             x-kubernetes-map-type: atomic
@@ -2362,8 +2532,16 @@ spec:
                         x-kubernetes-validations:
                         - messageExpression: '''spec.bootstrap.restore.directory is '' + self + '': must be an absolute path'''
                           rule: self.startsWith('/')
+                      history:
+                        description: ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated histories contain the target. Quote it. Needs Kvorum 0.3.
+                        maxLength: 64
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''spec.bootstrap.restore.history is '' + self + '': must be 16 lowercase hexadecimal digits, as kvorumctl backup list shows them'''
+                          rule: self.matches('^[0-9a-f]{16}$')
                       schedule:
-                        description: KvorumBackupSchedule whose store to restore from. Restores the latest recoverable state by default.
+                        description: KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default. `backupId` and `snapshot` can name anything in its store.
                         nullable: true
                         properties:
                           name:
@@ -2465,6 +2643,13 @@ spec:
                             nullable: true
                             pattern: ^[-A-Za-z0-9_]+$
                             type: string
+                          timeoutSeconds:
+                            description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                            format: int32
+                            maximum: 3600.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
                           url:
                             description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                             maxLength: 1024
@@ -2476,7 +2661,7 @@ spec:
                               rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                           virtualHostedStyle:
                             default: false
-                            description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                            description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
                             type: boolean
                           workloadIdentity:
                             default: false
@@ -2500,7 +2685,7 @@ spec:
                         nullable: true
                         type: integer
                       toTime:
-                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window.
+                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window, and outside its gaps.
                         format: date-time
                         maxLength: 64
                         nullable: true
@@ -2511,6 +2696,8 @@ spec:
                       rule: '[has(self.backup), has(self.schedule), has(self.store), has(self.directory)].filter(set, set).size() == 1'
                     - messageExpression: '''spec.bootstrap.restore sets'' + (has(self.backup) ? '' backup'' : '''') + (has(self.backupId) ? '' backupId'' : '''') + (has(self.snapshot) ? '' snapshot'' : '''') + (has(self.toRevision) ? '' toRevision'' : '''') + (has(self.toTime) ? '' toTime'' : '''') + '': each selects the state to restore; keep one'''
                       rule: '[has(self.backup), has(self.backupId), has(self.snapshot), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1'
+                    - messageExpression: '''spec.bootstrap.restore.history is '' + self.history + '': backup, backupId and snapshot already select the data; remove it'''
+                      rule: '!has(self.history) || !(has(self.backup) || has(self.backupId) || has(self.snapshot))'
                     - message: 'spec.bootstrap.restore.skipHashCheck is true: it applies only to a snapshot; remove it'
                       rule: has(self.snapshot) || !has(self.skipHashCheck) || !self.skipHashCheck
                   srv:
@@ -7403,6 +7590,11 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  history:
+                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
                   lagRevisions:
                     description: Number of source revisions that are not imported yet. Absent while it is unknown.
                     format: int64
@@ -7500,6 +7692,11 @@ spec:
                     type: integer
                   startTime:
                     description: When the first attempt started.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  time:
+                    description: When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
                     format: date-time
                     nullable: true
                     type: string
@@ -7960,6 +8157,11 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  history:
+                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
                   lastFailure:
                     description: Why the last attempt failed. Cleared on success and when the source changes.
                     nullable: true
@@ -8005,6 +8207,11 @@ spec:
                     type: string
                   startTime:
                     description: When the first attempt started.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  time:
+                    description: When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
                     format: date-time
                     nullable: true
                     type: string
@@ -8160,7 +8367,7 @@ rules:
     verbs: [update]
   - apiGroups: [kvorum.dev]
     resources: [kvorumbackups]
-    verbs: [get, list, watch, create, delete]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [kvorum.dev]
     resources: [kvorumbackupschedules]
     verbs: [get, list, watch]

@@ -412,6 +412,19 @@ tests:
         exp_samples: [{labels: '{alertname="KvorumBackupTooOld", kvorum_cluster="bad"}', value: 1}]
       - {expr: *firing, eval_time: 1589m, exp_samples: []}
 
+  - name: KvorumBackupUnrelatedHistory
+    interval: 1m
+    input_series:
+      - series: kvorum_backup_unacknowledged_histories{kvorum_cluster="bad"}
+        values: 1x15
+      - series: kvorum_backup_unacknowledged_histories{kvorum_cluster="good"}
+        values: 1x3 0x11
+    promql_expr_test:
+      - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumBackupUnrelatedHistory", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="KvorumBackupUnrelatedHistory", kvorum_cluster="bad"}', value: 1}]
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+
   - name: KvorumArchiveLagging
     interval: 1m
     input_series:

@@ -317,6 +317,17 @@ groups:
             The last successful backup of {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} is
             {{ $value | printf "%.0f" }} hours old.
 
+      - alert: KvorumBackupUnrelatedHistory
+        expr: |-
+          max by (namespace, kvorum_cluster, schedule) (kvorum_backup_unacknowledged_histories{kvorum_cluster!=""}) != 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A backup store holds data that its cluster does not continue.
+          description: >-
+            The store of schedule {{ $labels.schedule }} has an unrelated history.
+            {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} may have been recreated without its data.
+
       - alert: KvorumArchiveLagging
         expr: |-
           max by (namespace, kvorum_cluster, schedule) (

@@ -75,7 +75,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   verbs: [update]
 - apiGroups: [kvorum.dev]
   resources: [kvorumbackups]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [kvorum.dev]
   resources: [kvorumbackupschedules]
   verbs: [get, list, watch]

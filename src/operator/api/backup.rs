@@ -7,6 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::history::UnrelatedHistories;
 use crate::store::{BackupStore, HelperPodSettings};
 
 /// What to back up, and where to store it.
@@ -28,6 +29,7 @@ use crate::store::{BackupStore, HelperPodSettings};
     printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.sizeBytes"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Backup-ID", type_ = "string", json_path = ".status.backupId", priority = 1),
+    printcolumn(name = "History", type_ = "string", json_path = ".status.history", priority = 1),
     validation = Rule::new("self.metadata.name.size() <= 200")
         .message("metadata.name must be at most 200 characters because Pod names derive from it"),
     validation = Rule::new("self.spec.store == oldSelf.spec.store")
@@ -88,7 +90,7 @@ impl KvorumBackupSpec {
     }
 }
 
-/// Which stored backups to keep. A backup is kept if either rule keeps it, and the newest is always kept.
+/// Which stored backups of a history to keep. A backup is kept if either rule keeps it, and the newest is always kept.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.keepLast) || has(self.maxAge)")
@@ -139,7 +141,26 @@ pub struct KvorumBackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
 
-    /// Snapshot time of the schedule's oldest backup that remained in the store after retention.
+    /// ID of the history that the backup belongs to. Absent if Kvorum 0.2 took it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
+
+    /// Why the data may be wrong, such as a CORRUPT alarm. A suspect backup does not count as the last
+    /// successful one, and deletes no older backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspect: Option<String>,
+
+    /// True if this resource took no snapshot, but verified the stored backup that its annotation
+    /// `kvorum.dev/backup-id` names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopted: bool,
+
+    /// Histories in the store that the cluster did not continue at the time of the backup. Absent if the
+    /// store was not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unrelated_histories: Option<UnrelatedHistories>,
+
+    /// Snapshot time of the schedule's oldest backup of this history that remained in the store after retention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_retained_time: Option<Time>,
 
@@ -168,6 +189,15 @@ pub struct KvorumBackupStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+impl KvorumBackupStatus {
+    /// Returns when the backup succeeded, unless it is suspect. An adopted backup is as old as its snapshot.
+    #[doc(hidden)]
+    pub fn success_time(&self) -> Option<&Time> {
+        let time = if self.adopted { &self.snapshot_time } else { &self.completion_time };
+        time.as_ref().filter(|_| self.phase == Some(BackupPhase::Succeeded) && self.suspect.is_none())
+    }
 }
 
 /// Progress of a backup.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::{
     BackupFailure, BackupRetention, KvorumBackupSpec, default_backoff_limit, default_timeout_seconds,
 };
+use crate::history::UnrelatedHistories;
 use crate::store::{BackupStore, HelperPodSettings};
 
 /// When and where to back up a cluster. Backups of one schedule never overlap.
@@ -43,11 +44,11 @@ pub struct KvorumBackupScheduleSpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.clusterName is immutable; create another KvorumBackupSchedule"))]
     pub cluster_name: String,
 
-    /// Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@weekly`, `@monthly`
-    /// or `@yearly`.
+    /// Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@midnight`, `@weekly`,
+    /// `@monthly`, `@yearly` or `@annually`.
     #[schemars(length(min = 1, max = 256))]
-    #[x_kube(validation = Rule::new("self.matches('^(@(hourly|daily|weekly|monthly|yearly)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')")
-        .message(Message::Expression("'spec.schedule is ' + self + ': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @weekly, @monthly or @yearly'".into())))]
+    #[x_kube(validation = Rule::new("self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')")
+        .message(Message::Expression("'spec.schedule is ' + self + ': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually'".into())))]
     pub schedule: String,
 
     /// IANA time zone of `schedule`, such as `Europe/Berlin`. Defaults to `UTC`.
@@ -77,6 +78,12 @@ pub struct KvorumBackupScheduleSpec {
     /// nothing is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<BackupRetention>,
+
+    /// IDs of unrelated histories that you expect in the store, from `status.unrelatedHistories`. Any other one
+    /// makes the condition `HistoriesKnown` false. Quote each ID. This field deletes nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(max = 16), regex(pattern = r"^[0-9a-f]{16}$")))]
+    pub acknowledged_histories: Vec<String>,
 
     /// Archives every change, for point-in-time recovery. Set it to `{}` to enable it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,7 +156,7 @@ pub struct KvorumBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_schedule_time: Option<Time>,
 
-    /// When a backup last succeeded.
+    /// When a backup last succeeded. Suspect and adopted backups do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_successful_time: Option<Time>,
 
@@ -170,11 +177,33 @@ pub struct KvorumBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recoverable_window: Option<RecoverableWindow>,
 
-    /// `Ready` is true while backups are scheduled and none is failing. `Archiving` is true while changes
-    /// reach the store, and is absent without `spec.archive`.
+    /// The archiver that last responded to the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archiver: Option<ArchiverStatus>,
+
+    /// Histories in the store that the cluster does not continue, as last reported by a backup or the
+    /// archiver. Absent until one of them has checked the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unrelated_histories: Option<UnrelatedHistories>,
+
+    /// `Ready` is true while backups are scheduled and none is failing or suspect. `Archiving` is true while
+    /// changes reach the store, and is absent without `spec.archive`. `HistoriesKnown` is false while the
+    /// store has an unrelated history that is not in `spec.acknowledgedHistories`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+/// An archiver Pod that has responded to the operator.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiverStatus {
+    /// Name of the Pod.
+    pub pod_name: String,
+
+    /// When it stopped responding. After 15 seconds, the operator replaces it on another node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreachable_since: Option<Time>,
 }
 
 /// An inclusive range of restore targets.
@@ -192,6 +221,31 @@ pub struct RecoverableWindow {
 
     /// Latest time that you can restore to.
     pub last_time: Time,
+
+    /// ID of the history that is archived. Absent if the archiver runs Kvorum 0.2, which records no gaps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
+
+    /// The ten newest periods in which you can restore to a revision but not to a time, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<ArchiveGap>,
+}
+
+/// A period in which no archiver was following the cluster. The times on both ends can be restored.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveGap {
+    /// Last time before the gap, rounded down.
+    pub start_time: Time,
+
+    /// First time after the gap, rounded up.
+    pub end_time: Time,
+
+    /// Revision of the cluster at the start.
+    pub start_revision: i64,
+
+    /// Last revision that may have been written in the gap.
+    pub end_revision: i64,
 }
 
 fn default_time_zone() -> String {

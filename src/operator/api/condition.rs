@@ -272,6 +272,12 @@ pub enum ConditionReason {
     TargetNotRecoverable,
     /// The Pod of a restore or migration cannot start, or failed for another reason.
     ImportFailed,
+    /// Several unrelated histories contain the target of the restore, and none is selected.
+    AmbiguousHistory,
+    /// The requested time is in a gap of the archive.
+    TargetInGap,
+    /// The newest data was backed up under the CORRUPT alarm.
+    BackupSuspect,
 }
 
 /// Returns the JSON schema of the reasons that this release writes, for the API reference.

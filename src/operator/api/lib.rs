@@ -12,6 +12,7 @@ mod bootstrap;
 mod cluster;
 mod condition;
 mod crds;
+mod history;
 mod network;
 mod pod;
 mod restore;
@@ -30,6 +31,7 @@ pub use condition::*;
 #[doc(hidden)]
 pub use crds::crd_yaml;
 pub use crds::{crds, crds_yaml};
+pub use history::*;
 pub use network::*;
 pub use pod::*;
 pub use restore::*;

@@ -19,6 +19,8 @@ const NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
     .message("spec.bootstrap.restore must set exactly one of backup, schedule, store and directory"),
     validation = Rule::new("[has(self.backup), has(self.backupId), has(self.snapshot), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1")
     .message(Message::Expression("'spec.bootstrap.restore sets' + (has(self.backup) ? ' backup' : '') + (has(self.backupId) ? ' backupId' : '') + (has(self.snapshot) ? ' snapshot' : '') + (has(self.toRevision) ? ' toRevision' : '') + (has(self.toTime) ? ' toTime' : '') + ': each selects the state to restore; keep one'".into())),
+    validation = Rule::new("!has(self.history) || !(has(self.backup) || has(self.backupId) || has(self.snapshot))")
+    .message(Message::Expression("'spec.bootstrap.restore.history is ' + self.history + ': backup, backupId and snapshot already select the data; remove it'".into())),
     validation = Rule::new("has(self.snapshot) || !has(self.skipHashCheck) || !self.skipHashCheck")
     .message("spec.bootstrap.restore.skipHashCheck is true: it applies only to a snapshot; remove it"))]
 pub struct RestoreBootstrap {
@@ -26,7 +28,8 @@ pub struct RestoreBootstrap {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<SourceReference>,
 
-    /// KvorumBackupSchedule whose store to restore from. Restores the latest recoverable state by default.
+    /// KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default.
+    /// `backupId` and `snapshot` can name anything in its store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<SourceReference>,
 
@@ -41,6 +44,14 @@ pub struct RestoreBootstrap {
     #[x_kube(validation = Rule::new("self.startsWith('/')")
         .message(Message::Expression("'spec.bootstrap.restore.directory is ' + self + ': must be an absolute path'".into())))]
     pub directory: Option<String>,
+
+    /// ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated
+    /// histories contain the target. Quote it. Needs Kvorum 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{16}$')")
+        .message(Message::Expression("'spec.bootstrap.restore.history is ' + self + ': must be 16 lowercase hexadecimal digits, as kvorumctl backup list shows them'".into())))]
+    pub history: Option<String>,
 
     /// ID of the full backup to restore, as `kvorumctl backup list` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,7 +72,7 @@ pub struct RestoreBootstrap {
     pub to_revision: Option<i64>,
 
     /// Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the
-    /// store's recoverable window.
+    /// store's recoverable window, and outside its gaps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), extend("format" = "date-time"))]
     pub to_time: Option<String>,
@@ -148,6 +159,16 @@ pub struct ImportStatus {
     /// Last imported revision, before any bump.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
+
+    /// When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
+
+    /// ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2
+    /// ran the restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub history: Option<String>,
 
     /// Number of consecutive retries with the current source.
     #[serde(default)]
@@ -267,6 +288,7 @@ impl Default for RestoreBootstrap {
             schedule: None,
             store: None,
             directory: None,
+            history: None,
             backup_id: None,
             snapshot: None,
             to_revision: None,

@@ -59,8 +59,8 @@ pub struct BackupStore {
     #[serde(default)]
     pub workload_identity: bool,
 
-    /// Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the
-    /// bucket. Defaults to false.
+    /// Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it
+    /// is added to the host name. Defaults to false.
     #[serde(default)]
     pub virtual_hosted_style: bool,
 
@@ -72,6 +72,11 @@ pub struct BackupStore {
     /// S3 server-side encryption of new objects. Defaults to the bucket's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<StoreEncryption>,
+
+    /// Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3600))]
+    pub timeout_seconds: Option<i32>,
 }
 
 /// A backup store on a PVC.

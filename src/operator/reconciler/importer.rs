@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kvorum_api::ImportFailure;
+use kvorum_api::{ImportFailure, ImportPhase};
 use kvorum_client::{Client, Error, Timeouts};
 use kvorum_core::transfer::STATUS_PATH;
 use kvorum_core::transfer::migration::MigrationStatus;
@@ -84,8 +84,12 @@ impl Importer {
         observed: &Observed,
         found: &P::Found,
     ) -> Duration {
-        let actions = decide(observed).map(|decision| decision.actions).unwrap_or_default();
-        let is_idle = actions.is_empty() && (!observed.awaits_import() || observed.spec.hibernate);
+        let decision = decide(observed);
+        let is_loading =
+            decision.as_ref().is_some_and(|found| found.status.import.phase == ImportPhase::Loading);
+        let actions = decision.map(|decision| decision.actions).unwrap_or_default();
+        let is_idle =
+            actions.is_empty() && !is_loading && (!observed.awaits_import() || observed.spec.hibernate);
         let mut delay = if is_idle { Duration::MAX } else { POLL_INTERVAL };
         for action in actions {
             if tenure.require("run an import job").is_err() {

@@ -135,6 +135,8 @@ fn progress(backup: &KvorumBackup) -> Result<Progress> {
     let message = status.conditions.first().map(|condition| condition.message.clone()).unwrap_or_default();
     match status.phase {
         Some(BackupPhase::Failed) => bail!("backup {name} failed: {message}"),
+        // A script must not go on as if it had a good backup.
+        Some(BackupPhase::Succeeded) if status.suspect.is_some() => bail!("{message}"),
         Some(BackupPhase::Succeeded) => Ok(Progress::Done(format!(
             "Backup {name} is verified: revision {}, {}, stored as {}.",
             status.revision.unwrap_or_default(),

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kvorum_api::{
-    Bootstrap, ConditionType, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster,
+    Bootstrap, ConditionType, ImportPhase, ImportStatus, KvorumBackup, KvorumBackupSchedule, KvorumCluster,
     KvorumClusterSpec, Phase, RestoreBootstrap, SourceReference,
 };
 
@@ -28,6 +28,9 @@ pub(crate) struct Args {
     /// Path of an etcd snapshot in the store or PVC
     #[arg(long, value_name = "PATH", conflicts_with_all = ["backup", "schedule"])]
     snapshot: Option<String>,
+    /// Restore this history, if the store has several
+    #[arg(long, value_name = "ID", value_parser = parse_history, conflicts_with_all = ["backup", "snapshot"])]
+    history: Option<String>,
     /// Restore to this revision
     #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
     to_revision: Option<i64>,
@@ -49,6 +52,13 @@ pub(crate) struct Args {
 
 fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
     text.parse().map_err(|_| "use a date, time and offset, such as 2026-03-01T09:30:00Z")
+}
+
+fn parse_history(text: &str) -> Result<String, &'static str> {
+    let is_id = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
+    is_id
+        .then(|| text.to_ascii_lowercase())
+        .ok_or("use the 16 hexadecimal digits that `kvorumctl backup list` shows")
 }
 
 pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
@@ -75,6 +85,7 @@ fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
         schedule: args.schedule.clone().map(|name| SourceReference { name }),
         store: args.location.to_store(),
         snapshot: args.snapshot.clone(),
+        history: args.history.clone(),
         to_revision: args.to_revision,
         to_time: args.to_time.map(|time| time.to_string()),
         ..RestoreBootstrap::default()
@@ -97,7 +108,8 @@ fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
 fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     let (name, status) = (cluster.name_any(), status_of(cluster));
     let message = |kind| condition(cluster, kind).map(|found| found.message.clone()).unwrap_or_default();
-    if status.restore.is_some_and(|restore| restore.phase == ImportPhase::Failed) {
+    let restore = status.restore.unwrap_or_default();
+    if restore.phase == ImportPhase::Failed {
         let cause = message(ConditionType::DataImported);
         bail!("{cause}\nThe operator keeps trying. Fix the source or run `kubectl delete kvc {name}`.");
     }
@@ -114,11 +126,20 @@ fn progress(cluster: &KvorumCluster) -> Result<Progress> {
     }
     Ok(match is_true(cluster, ConditionType::Ready) {
         true => Progress::Done(format!(
-            "{name} is restored and ready at {}. It has no backup schedule, and generated passwords and CAs are new.",
+            "{name} is restored to {} and ready at {}. It has no backup schedule, and generated passwords and CAs are new.",
+            describe_point(&restore),
             status.endpoints.join(", ")
         )),
         false => Progress::Running(message(ConditionType::Ready)),
     })
+}
+
+/// Describes the state that a restore reached.
+pub(crate) fn describe_point(restore: &ImportStatus) -> String {
+    let mut text = format!("revision {}", restore.revision.unwrap_or_default());
+    text.extend(restore.history.as_ref().map(|id| format!(" of history {id}")));
+    text.extend(restore.time.as_ref().map(|time| format!(" as of {:.0}", time.0)));
+    text
 }
 
 #[cfg(test)]
@@ -130,13 +151,27 @@ mod tests {
 
     #[test]
     fn the_new_cluster_keeps_security_settings_but_not_the_old_state() {
-        let line = "kvorum restore new --schedule=daily --to-time=2026-03-01T10:30:00+01:00";
+        let line = "kvorum restore new --schedule=daily --history=00112233AABBCCDD --to-time=2026-03-01T10:30:00+01:00";
         let Command::Restore(args) = Cli::parse_from(line.split(' ')).command else { panic!() };
         let old = "{tls: {}, auth: {}, replicas: 5, hibernate: true, deletionProtection: true, \
                    recovery: {source: db-1}, \
                    service: {type: LoadBalancer}, bootstrap: {srv: {domain: example.com}}}";
         let new = "{tls: {}, auth: {}, replicas: 5, \
-                   bootstrap: {static: {}, restore: {schedule: {name: daily}, toTime: '2026-03-01T09:30:00Z'}}}";
+                   bootstrap: {static: {}, restore: {schedule: {name: daily}, history: '00112233aabbccdd', \
+                   toTime: '2026-03-01T09:30:00Z'}}}";
         assert_eq!(new_spec(&args, serde_yaml::from_str(old).unwrap()), serde_yaml::from_str(new).unwrap());
+    }
+
+    #[test]
+    fn a_finished_restore_names_the_point_that_it_reached() {
+        let mut cluster = crate::fixture::cluster();
+        let restore =
+            "{phase: Completed, revision: 645, history: '00112233aabbccdd', time: '2026-03-01T09:29:58Z'}";
+        cluster.status.as_mut().unwrap().restore = serde_yaml::from_str(restore).unwrap();
+        let Ok(Progress::Done(message)) = progress(&cluster) else { panic!() };
+        assert!(
+            message.contains("revision 645 of history 00112233aabbccdd as of 2026-03-01T09:29:58Z"),
+            "{message}"
+        );
     }
 }

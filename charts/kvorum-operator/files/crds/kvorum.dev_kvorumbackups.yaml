@@ -39,6 +39,10 @@ spec:
       name: Backup-ID
       priority: 1
       type: string
+    - jsonPath: .status.history
+      name: History
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -768,6 +772,13 @@ spec:
                     nullable: true
                     pattern: ^[-A-Za-z0-9_]+$
                     type: string
+                  timeoutSeconds:
+                    description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   url:
                     description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                     maxLength: 1024
@@ -779,7 +790,7 @@ spec:
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
@@ -815,6 +826,9 @@ spec:
             description: Progress and result of the backup. Only the operator writes it.
             nullable: true
             properties:
+              adopted:
+                description: True if this resource took no snapshot, but verified the stored backup that its annotation `kvorum.dev/backup-id` names.
+                type: boolean
               backupId:
                 description: Name of the backup in the store.
                 nullable: true
@@ -871,6 +885,10 @@ spec:
                 maximum: 2147483647.0
                 minimum: -2147483648.0
                 type: integer
+              history:
+                description: ID of the history that the backup belongs to. Absent if Kvorum 0.2 took it.
+                nullable: true
+                type: string
               lastFailure:
                 description: The most recent failed attempt.
                 nullable: true
@@ -896,7 +914,7 @@ spec:
                 format: int64
                 type: integer
               oldestRetainedTime:
-                description: Snapshot time of the schedule's oldest backup that remained in the store after retention.
+                description: Snapshot time of the schedule's oldest backup of this history that remained in the store after retention.
                 format: date-time
                 nullable: true
                 type: string
@@ -934,6 +952,53 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              suspect:
+                description: Why the data may be wrong, such as a CORRUPT alarm. A suspect backup does not count as the last successful one, and deletes no older backup.
+                nullable: true
+                type: string
+              unrelatedHistories:
+                description: Histories in the store that the cluster did not continue at the time of the backup. Absent if the store was not checked.
+                nullable: true
+                properties:
+                  count:
+                    description: Number of unrelated histories, including those that `newest` omits.
+                    format: int64
+                    type: integer
+                  newest:
+                    description: The newest of them, newest first. `kvorumctl backup list` shows all.
+                    items:
+                      description: The newest point of one history.
+                      properties:
+                        id:
+                          description: 'ID of the history: 16 hexadecimal digits.'
+                          type: string
+                        revision:
+                          description: Newest stored revision.
+                          format: int64
+                          type: integer
+                        snapshotBytes:
+                          description: Uncompressed size of the newest backup, in bytes.
+                          format: int64
+                          type: integer
+                        time:
+                          description: Time of the newest stored point.
+                          format: date-time
+                          type: string
+                      required:
+                      - id
+                      - revision
+                      - snapshotBytes
+                      - time
+                      type: object
+                    type: array
+                  updateTime:
+                    description: When the operator last changed this report.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - updateTime
+                type: object
             type: object
             x-kubernetes-map-type: atomic
         required:

@@ -54,6 +54,14 @@ spec:
           spec:
             description: When and where to back up a cluster. Backups of one schedule never overlap.
             properties:
+              acknowledgedHistories:
+                description: IDs of unrelated histories that you expect in the store, from `status.unrelatedHistories`. Any other one makes the condition `HistoriesKnown` false. Quote each ID. This field deletes nothing.
+                items:
+                  maxLength: 16
+                  pattern: ^[0-9a-f]{16}$
+                  type: string
+                maxItems: 256
+                type: array
               archive:
                 description: Archives every change, for point-in-time recovery. Set it to `{}` to enable it.
                 nullable: true
@@ -715,13 +723,13 @@ spec:
                 - message: 'spec.retention is empty: set keepLast or maxAge, or remove it to keep all backups'
                   rule: has(self.keepLast) || has(self.maxAge)
               schedule:
-                description: Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`.
+                description: Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@midnight`, `@weekly`, `@monthly`, `@yearly` or `@annually`.
                 maxLength: 256
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''spec.schedule is '' + self + '': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @weekly, @monthly or @yearly'''
-                  rule: self.matches('^(@(hourly|daily|weekly|monthly|yearly)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')
+                - messageExpression: '''spec.schedule is '' + self + '': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually'''
+                  rule: self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')
               startingDeadlineSeconds:
                 description: Skips a backup that cannot start within this many seconds of its scheduled time. By default, the most recent missed backup starts as soon as possible.
                 format: int32
@@ -806,6 +814,13 @@ spec:
                     nullable: true
                     pattern: ^[-A-Za-z0-9_]+$
                     type: string
+                  timeoutSeconds:
+                    description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   url:
                     description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                     maxLength: 1024
@@ -817,7 +832,7 @@ spec:
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
@@ -872,8 +887,23 @@ spec:
                 description: Name of the KvorumBackup in progress.
                 nullable: true
                 type: string
+              archiver:
+                description: The archiver that last responded to the operator.
+                nullable: true
+                properties:
+                  podName:
+                    description: Name of the Pod.
+                    type: string
+                  unreachableSince:
+                    description: When it stopped responding. After 15 seconds, the operator replaces it on another node.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - podName
+                type: object
               conditions:
-                description: '`Ready` is true while backups are scheduled and none is failing. `Archiving` is true while changes reach the store, and is absent without `spec.archive`.'
+                description: '`Ready` is true while backups are scheduled and none is failing or suspect. `Archiving` is true while changes reach the store, and is absent without `spec.archive`. `HistoriesKnown` is false while the store has an unrelated history that is not in `spec.acknowledgedHistories`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -937,7 +967,7 @@ spec:
                 nullable: true
                 type: string
               lastSuccessfulTime:
-                description: When a backup last succeeded.
+                description: When a backup last succeeded. Suspect and adopted backups do not count.
                 format: date-time
                 nullable: true
                 type: string
@@ -963,6 +993,38 @@ spec:
                     description: Earliest time that you can restore to.
                     format: date-time
                     type: string
+                  gaps:
+                    description: The ten newest periods in which you can restore to a revision but not to a time, oldest first.
+                    items:
+                      description: A period in which no archiver was following the cluster. The times on both ends can be restored.
+                      properties:
+                        endRevision:
+                          description: Last revision that may have been written in the gap.
+                          format: int64
+                          type: integer
+                        endTime:
+                          description: First time after the gap, rounded up.
+                          format: date-time
+                          type: string
+                        startRevision:
+                          description: Revision of the cluster at the start.
+                          format: int64
+                          type: integer
+                        startTime:
+                          description: Last time before the gap, rounded down.
+                          format: date-time
+                          type: string
+                      required:
+                      - endRevision
+                      - endTime
+                      - startRevision
+                      - startTime
+                      type: object
+                    type: array
+                  history:
+                    description: ID of the history that is archived. Absent if the archiver runs Kvorum 0.2, which records no gaps.
+                    nullable: true
+                    type: string
                   lastRevision:
                     description: Newest revision that you can restore to.
                     format: int64
@@ -976,6 +1038,49 @@ spec:
                 - firstTime
                 - lastRevision
                 - lastTime
+                type: object
+              unrelatedHistories:
+                description: Histories in the store that the cluster does not continue, as last reported by a backup or the archiver. Absent until one of them has checked the store.
+                nullable: true
+                properties:
+                  count:
+                    description: Number of unrelated histories, including those that `newest` omits.
+                    format: int64
+                    type: integer
+                  newest:
+                    description: The newest of them, newest first. `kvorumctl backup list` shows all.
+                    items:
+                      description: The newest point of one history.
+                      properties:
+                        id:
+                          description: 'ID of the history: 16 hexadecimal digits.'
+                          type: string
+                        revision:
+                          description: Newest stored revision.
+                          format: int64
+                          type: integer
+                        snapshotBytes:
+                          description: Uncompressed size of the newest backup, in bytes.
+                          format: int64
+                          type: integer
+                        time:
+                          description: Time of the newest stored point.
+                          format: date-time
+                          type: string
+                      required:
+                      - id
+                      - revision
+                      - snapshotBytes
+                      - time
+                      type: object
+                    type: array
+                  updateTime:
+                    description: When the operator last changed this report.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - updateTime
                 type: object
             type: object
             x-kubernetes-map-type: atomic

@@ -396,8 +396,16 @@ spec:
                         x-kubernetes-validations:
                         - messageExpression: '''spec.bootstrap.restore.directory is '' + self + '': must be an absolute path'''
                           rule: self.startsWith('/')
+                      history:
+                        description: ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated histories contain the target. Quote it. Needs Kvorum 0.3.
+                        maxLength: 64
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''spec.bootstrap.restore.history is '' + self + '': must be 16 lowercase hexadecimal digits, as kvorumctl backup list shows them'''
+                          rule: self.matches('^[0-9a-f]{16}$')
                       schedule:
-                        description: KvorumBackupSchedule whose store to restore from. Restores the latest recoverable state by default.
+                        description: KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default. `backupId` and `snapshot` can name anything in its store.
                         nullable: true
                         properties:
                           name:
@@ -499,6 +507,13 @@ spec:
                             nullable: true
                             pattern: ^[-A-Za-z0-9_]+$
                             type: string
+                          timeoutSeconds:
+                            description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                            format: int32
+                            maximum: 3600.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
                           url:
                             description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                             maxLength: 1024
@@ -510,7 +525,7 @@ spec:
                               rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                           virtualHostedStyle:
                             default: false
-                            description: Addresses the S3 bucket by host name instead of by path. `endpoint`, if set, must then include the bucket. Defaults to false.
+                            description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
                             type: boolean
                           workloadIdentity:
                             default: false
@@ -534,7 +549,7 @@ spec:
                         nullable: true
                         type: integer
                       toTime:
-                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window.
+                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window, and outside its gaps.
                         format: date-time
                         maxLength: 64
                         nullable: true
@@ -545,6 +560,8 @@ spec:
                       rule: '[has(self.backup), has(self.schedule), has(self.store), has(self.directory)].filter(set, set).size() == 1'
                     - messageExpression: '''spec.bootstrap.restore sets'' + (has(self.backup) ? '' backup'' : '''') + (has(self.backupId) ? '' backupId'' : '''') + (has(self.snapshot) ? '' snapshot'' : '''') + (has(self.toRevision) ? '' toRevision'' : '''') + (has(self.toTime) ? '' toTime'' : '''') + '': each selects the state to restore; keep one'''
                       rule: '[has(self.backup), has(self.backupId), has(self.snapshot), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1'
+                    - messageExpression: '''spec.bootstrap.restore.history is '' + self.history + '': backup, backupId and snapshot already select the data; remove it'''
+                      rule: '!has(self.history) || !(has(self.backup) || has(self.backupId) || has(self.snapshot))'
                     - message: 'spec.bootstrap.restore.skipHashCheck is true: it applies only to a snapshot; remove it'
                       rule: has(self.snapshot) || !has(self.skipHashCheck) || !self.skipHashCheck
                   srv:
@@ -5437,6 +5454,11 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  history:
+                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
                   lagRevisions:
                     description: Number of source revisions that are not imported yet. Absent while it is unknown.
                     format: int64
@@ -5534,6 +5556,11 @@ spec:
                     type: integer
                   startTime:
                     description: When the first attempt started.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  time:
+                    description: When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
                     format: date-time
                     nullable: true
                     type: string
@@ -5994,6 +6021,11 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  history:
+                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
                   lastFailure:
                     description: Why the last attempt failed. Cleared on success and when the source changes.
                     nullable: true
@@ -6039,6 +6071,11 @@ spec:
                     type: string
                   startTime:
                     description: When the first attempt started.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  time:
+                    description: When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
                     format: date-time
                     nullable: true
                     type: string

@@ -13,16 +13,21 @@ use kvorum_api::{BackupFailure, BackupPhase, ConditionStatus, KvorumBackup, Kvor
 use kvorum_core::transfer::{Outcome, SaveResult};
 
 use super::pod::{PodState, is_outdated, pod_state};
-use super::{Cause, check_store, condition, creation_time, is_expected_wait, timestamped, whole_seconds};
+use super::{
+    Cause, ClusterState, adoption, check_store, condition, creation_time, is_expected_wait, timestamped,
+    unrelated, whole_seconds,
+};
 use crate::report::Event;
 
 pub(super) const SUCCEEDED: &str = "Succeeded";
 pub(super) const PRUNED: &str = "Pruned";
+const SUSPECT: &str = "BackupSuspect";
 const STARTING: &str = "Starting";
 const RUNNING: &str = "Running";
 
 /// Failures that a retry cannot fix.
-const PERMANENT_REASONS: &[&str] = &["InvalidArgument", "BackupExists", "UnsupportedVersion"];
+const PERMANENT_REASONS: &[&str] =
+    &["InvalidArgument", "BackupExists", "UnsupportedVersion", "StoreRejected"];
 
 /// How long the Pod of a failed backup is kept for its log.
 const FAILED_POD_TTL: SignedDuration = SignedDuration::from_hours(1);
@@ -37,6 +42,8 @@ pub struct ObservedBackup<'a> {
     pub desired_hash: Option<&'a str>,
     /// Why no Pod can be created.
     pub blocker: Option<&'a Cause>,
+    /// Why a snapshot that is taken now is suspect. `kvorumctl` 0.2 does not report that itself.
+    pub suspicion: Option<&'a str>,
     pub now: Timestamp,
 }
 
@@ -46,15 +53,18 @@ pub struct BackupPlan {
     pub create_pod: bool,
     /// To delete after the status is written, because they hold the result until then.
     pub delete_pods: Vec<String>,
+    /// The new value of [`adoption::BACKUP_ID`]. To write after the status, or the backup would adopt itself.
+    pub record_id: Option<String>,
     pub events: Vec<Event>,
     pub requeue_after: Duration,
 }
 
 /// Returns the backup's name in the store. The name of a manual backup's resource may be reused later.
 pub fn backup_id(backup: &KvorumBackup) -> String {
-    match backup.spec.schedule_name {
-        Some(_) => backup.name_any(),
-        None => timestamped(&backup.name_any(), creation_time(backup)),
+    match (adoption::pending_id(backup), &backup.spec.schedule_name) {
+        (Some(id), _) => id.to_owned(),
+        (None, Some(_)) => backup.name_any(),
+        (None, None) => timestamped(&backup.name_any(), creation_time(backup)),
     }
 }
 
@@ -62,6 +72,12 @@ pub fn backup_id(backup: &KvorumBackup) -> String {
 pub fn pod_name(backup: &KvorumBackup) -> String {
     let attempt = backup.status.as_ref().map_or(0, |status| status.failed_attempts).saturating_add(1);
     format!("{}-{:.5}-{attempt}", backup.name_any(), backup.uid().unwrap_or_default())
+}
+
+/// Returns why the cluster keeps the backup from starting. An adoption does not wait for it, because the cluster may be
+/// waiting to be restored from this backup.
+pub fn blocker<'a>(backup: &KvorumBackup, cluster: &'a ClusterState) -> Option<&'a Cause> {
+    cluster.blocker().filter(|_| adoption::pending_id(backup).is_none())
 }
 
 pub fn is_finished(status: &KvorumBackupStatus) -> bool {
@@ -72,6 +88,19 @@ pub fn is_finished(status: &KvorumBackupStatus) -> bool {
 pub(super) fn delay_cause(status: &KvorumBackupStatus) -> Option<Cause> {
     let succeeded = condition::find(&status.conditions, SUCCEEDED)?;
     (![STARTING, RUNNING].contains(&succeeded.reason.as_str())).then(|| succeeded.into())
+}
+
+/// Returns the failure that a suspect backup means for its schedule.
+pub(super) fn suspect_failure(status: &KvorumBackupStatus) -> Option<BackupFailure> {
+    let Cause { reason, message } = suspect_cause(status.backup_id.as_ref()?, status.suspect.as_ref()?);
+    Some(BackupFailure { time: status.completion_time.clone()?, reason, message })
+}
+
+fn suspect_cause(id: &str, why: &str) -> Cause {
+    let message = format!(
+        "Backup {id} is stored, but its data may be wrong: {why}. Repair the cluster and take another"
+    );
+    Cause::new(SUSPECT, message)
 }
 
 pub fn plan(observed: &ObservedBackup) -> BackupPlan {
@@ -88,6 +117,7 @@ pub fn plan(observed: &ObservedBackup) -> BackupPlan {
     let live_pods = observed.pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let unneeded = live_pods.filter(|pod| !needs_pod(&plan.status, pod, observed));
     plan.delete_pods = unneeded.map(ResourceExt::name_any).collect();
+    plan.record_id = adoption::id_to_record(observed.backup, &plan.status);
     plan.requeue_after = if is_finished(&plan.status) { FINISHED_INTERVAL } else { ACTIVE_INTERVAL };
     plan
 }
@@ -115,12 +145,17 @@ impl BackupPlan {
             return self.fail(BackupPhase::Failed, &Cause::new("InvalidSpec", message), now);
         }
         let name = pod_name(observed.backup);
+        let suspicion = observed.suspicion.filter(|_| adoption::pending_id(observed.backup).is_none());
         match (observed.pods.iter().find(|pod| pod.name_any() == name), observed.blocker) {
-            (Some(pod), _) => self.follow_pod(pod, spec.backoff_limit, now),
+            (Some(pod), _) => {
+                self.status.suspect = self.status.suspect.take().or(suspicion.map(str::to_owned));
+                self.follow_pod(pod, observed.backup, now);
+            }
             (None, _) if is_backing_off(&self.status, now) => {}
             (None, Some(blocker)) => self.report(BackupPhase::Pending, blocker, now),
             (None, None) => {
                 self.create_pod = true;
+                self.status.suspect = suspicion.map(str::to_owned);
                 self.report_starting(&name, now);
                 self.status.pod_name = Some(name);
             }
@@ -136,11 +171,11 @@ impl BackupPlan {
         }
     }
 
-    fn follow_pod(&mut self, pod: &Pod, backoff_limit: i32, now: Timestamp) {
-        let name = pod.name_any();
+    fn follow_pod(&mut self, pod: &Pod, backup: &KvorumBackup, now: Timestamp) {
+        let (name, adopts) = (pod.name_any(), adoption::pending_id(backup).is_some());
         self.status.pod_name = Some(name.clone());
         let is_terminating = pod.metadata.deletion_timestamp.is_some();
-        let cause = match pod_state(pod) {
+        let mut cause = match pod_state(pod) {
             PodState::Succeeded(result) => match serde_json::from_str(&result) {
                 Ok(Outcome::Succeeded(result)) => return self.succeed(result, now),
                 _ => Cause::new(
@@ -156,21 +191,40 @@ impl BackupPlan {
             PodState::Starting => return self.report_starting(&name, now),
             PodState::Stuck(cause) => return self.report(BackupPhase::Pending, &cause, now),
             PodState::Running => {
-                let cause =
-                    Cause::new(RUNNING, format!("Pod {name} is uploading and verifying the snapshot"));
+                let work = if adopts {
+                    "verifying the stored backup"
+                } else {
+                    "uploading and verifying the snapshot"
+                };
+                let cause = Cause::new(RUNNING, format!("Pod {name} is {work}"));
                 return self.report(BackupPhase::Running, &cause, now);
             }
         };
-        let retries =
-            self.status.failed_attempts < backoff_limit && !PERMANENT_REASONS.contains(&&*cause.reason);
+        let is_gone = adopts && cause.reason == "BackupNotFound";
+        if is_gone {
+            cause.message =
+                format!("Cannot adopt the backup that {} names: {}", adoption::BACKUP_ID, cause.message);
+        }
+        let is_permanent = is_gone || PERMANENT_REASONS.contains(&&*cause.reason);
+        let retries = self.status.failed_attempts < backup.spec.backoff_limit && !is_permanent;
         self.status.failed_attempts = self.status.failed_attempts.saturating_add(1);
         self.fail(if retries { BackupPhase::Pending } else { BackupPhase::Failed }, &cause, now);
     }
 
-    fn succeed(&mut self, SaveResult { backup, pruned, prune_error, .. }: SaveResult, now: Timestamp) {
-        let message = format!("Stored and verified backup {} at revision {}", backup.name, backup.revision);
-        self.report(BackupPhase::Succeeded, &Cause::new("Verified", message), now);
+    fn succeed(&mut self, result: SaveResult, now: Timestamp) {
+        let SaveResult { backup, pruned, prune_error, unrelated, adopted } = result;
+        self.status.suspect = backup.suspect.or(self.status.suspect.take());
+        let verified = format!("and verified backup {} at revision {}", backup.name, backup.revision);
+        let cause = match &self.status.suspect {
+            Some(why) => suspect_cause(&backup.name, why),
+            None if adopted => Cause::new("Adopted", format!("Adopted {verified}")),
+            None => Cause::new("Verified", format!("Stored {verified}")),
+        };
+        self.report(BackupPhase::Succeeded, &cause, now);
         let status = &mut self.status;
+        status.adopted = adopted;
+        status.history = Some(backup.history).filter(|id| !id.is_empty());
+        status.unrelated_histories = unrelated.map(|report| unrelated::to_status(&report, now));
         status.backup_id = Some(backup.name);
         status.cluster_id = Some(backup.cluster_id);
         status.revision = Some(backup.revision);
@@ -220,7 +274,8 @@ impl BackupPlan {
             condition::set(&mut status.conditions, SUCCEEDED, result, cause, status.observed_generation, now);
         if changed && cause.reason != STARTING {
             let is_blocked = phase == BackupPhase::Pending && !is_expected_wait(cause);
-            self.events.push(cause.event(is_blocked || phase == BackupPhase::Failed));
+            self.events
+                .push(cause.event(is_blocked || phase == BackupPhase::Failed || cause.reason == SUSPECT));
         }
     }
 }

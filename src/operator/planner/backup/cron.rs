@@ -18,7 +18,12 @@ impl ZonedCron {
         })?;
         // Sloppy ranges allow `5/15`, which a Kubernetes CronJob accepts.
         let parser = CronParser::builder().seconds(Seconds::Disallowed).sloppy_ranges(true).build();
-        let cron = parser.parse(schedule).map_err(|error| {
+        let expression = match schedule {
+            "@midnight" => "@daily",
+            "@annually" => "@yearly",
+            other => other,
+        };
+        let cron = parser.parse(expression).map_err(|error| {
             let error = error.to_string();
             format!(
                 "spec.schedule is {schedule:?} ({}): use minute 0-59, hour 0-23, day 1-31, month 1-12 and weekday 0-7",

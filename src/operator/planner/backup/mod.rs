@@ -2,8 +2,10 @@
 //!
 //! A schedule creates backups as a CronJob creates Jobs ([`schedule`]), and keeps one archiver Pod running
 //! ([`archive`]). A backup runs one Pod per attempt ([`attempt`]). Only those Pods access the store. There are no
-//! finalizers, so deleting a resource cannot delete stored data.
+//! finalizers, so deleting a resource cannot delete stored data. [`unrelated`] warns about other clusters' data in
+//! the store, and [`adoption`] reconnects a backup that lost its status.
 
+pub mod adoption;
 pub mod archive;
 pub mod attempt;
 mod condition;
@@ -12,8 +14,9 @@ pub mod pod;
 pub mod schedule;
 #[cfg(test)]
 mod tests;
+pub mod unrelated;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kube::Resource;
 use kvorum_api::{BackupStore, ConditionReason, ConditionStatus, ConditionType, KvorumCluster};
 use kvorum_core::transfer::{StoreUrl, check_endpoint};
@@ -50,6 +53,9 @@ pub fn check_store(field: &str, store: &BackupStore) -> Result<(), String> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterState {
     Serving,
+    /// The cluster serves, but its members may hold wrong data. Contains the explanation. A backup is still taken,
+    /// because it may be all that is left, but it is suspect and prunes nothing.
+    Suspect(String),
     /// The cluster is expected to recover, so a running archiver stays.
     Unavailable(Cause),
     /// The cluster cannot be backed up until the user acts.
@@ -72,8 +78,7 @@ impl ClusterState {
             ));
         }
         let status = cluster.status.as_ref();
-        let release = status.and_then(|status| status.kvorum_version.as_ref()?.parse::<Release>().ok());
-        if let Some(release) = release.filter(|release| *release < FIRST_RELEASE) {
+        if let Some(release) = release(cluster).filter(|release| *release < FIRST_RELEASE) {
             let text = format!(
                 "runs Kvorum {release}, which has no snapshots; upgrade its spec.image to {FIRST_RELEASE} or later"
             );
@@ -84,8 +89,15 @@ impl ClusterState {
         let is_starting = find(ConditionType::Available).is_none_or(|available| {
             matches!(available.reason, ConditionReason::NotFormed | ConditionReason::Rolling)
         });
+        let has = |kind, reason| is_true(kind) && find(kind).is_some_and(|found| found.reason == reason);
         if is_true(ConditionType::Available) {
-            Self::Serving
+            if has(ConditionType::DataDiffers, ConditionReason::NoMajority) {
+                Self::Suspect(format!("the members of KvorumCluster {name} hold different data"))
+            } else if has(ConditionType::Degraded, ConditionReason::CorruptAlarm) {
+                Self::Suspect(format!("KvorumCluster {name} has the CORRUPT alarm"))
+            } else {
+                Self::Serving
+            }
         } else if cluster.spec.bootstrap.imports_data() && !is_true(ConditionType::DataImported) {
             Self::Unavailable(cause(CLUSTER_IMPORTING, "has not completed its restore or migration"))
         } else if is_starting && !is_true(ConditionType::Degraded) {
@@ -98,10 +110,28 @@ impl ClusterState {
     /// Returns why no new Pod can start.
     pub fn blocker(&self) -> Option<&Cause> {
         match self {
-            Self::Serving => None,
+            Self::Serving | Self::Suspect(_) => None,
             Self::Unavailable(cause) | Self::Stopped(cause) => Some(cause),
         }
     }
+
+    /// Returns why a backup that is taken now is suspect.
+    pub fn suspicion(&self) -> Option<&str> {
+        match self {
+            Self::Suspect(why) => Some(why),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the oldest release among the members.
+fn release(cluster: &KvorumCluster) -> Option<Release> {
+    cluster.status.as_ref()?.kvorum_version.as_ref()?.parse().ok()
+}
+
+/// Returns whether two stores hold the same data, regardless of their credentials.
+fn is_same_location(a: &BackupStore, b: &BackupStore) -> bool {
+    a.url == b.url && a.endpoint == b.endpoint && a.persistent_volume_claim == b.persistent_volume_claim
 }
 
 /// Returns whether `cause` is a normal stage of a cluster's life, which warrants no Warning.
@@ -119,8 +149,13 @@ fn creation_time(resource: &impl Resource) -> Timestamp {
 }
 
 /// Rounds down to the precision of Kubernetes timestamps, so that a status equals its stored form.
-fn whole_seconds(time: Timestamp) -> Timestamp {
+pub(crate) fn whole_seconds(time: Timestamp) -> Timestamp {
     Timestamp::from_second(time.as_second()).unwrap_or(time)
+}
+
+/// Like [`whole_seconds`], but rounds up.
+fn next_whole_second(time: Timestamp) -> Timestamp {
+    whole_seconds(time.checked_add(SignedDuration::from_nanos(999_999_999)).unwrap_or(time))
 }
 
 /// Appends a UTC time to a name. The results sort chronologically.

@@ -13,6 +13,9 @@ pub const CONTAINER: &str = "kvorumctl";
 /// The Pod annotation with a hash of the Pod as it was built, before defaulting and admission.
 pub const SPEC_HASH: &str = "kvorum.dev/spec-hash";
 
+/// The archiver's annotation with a keyed hash of the Secrets that it started with.
+pub const SECRETS_HASH: &str = "kvorum.dev/secrets-hash";
+
 const LOG_CHARACTERS_MAX: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

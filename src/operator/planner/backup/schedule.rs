@@ -15,11 +15,11 @@ use kvorum_api::{
 };
 
 use super::archive::{self, ObservedArchiver};
-use super::attempt::{PRUNED, delay_cause, is_finished};
+use super::attempt::{PRUNED, delay_cause, is_finished, suspect_failure};
 use super::cron::ZonedCron;
 use super::{
-    Cause, ClusterState, blocked_status, check_store, condition, creation_time, is_expected_wait,
-    timestamped, whole_seconds,
+    Cause, ClusterState, adoption, blocked_status, check_store, condition, creation_time, is_expected_wait,
+    is_same_location, timestamped, unrelated, whole_seconds,
 };
 use crate::report::Event;
 
@@ -51,6 +51,8 @@ pub struct SchedulePlan {
     pub create_backup: Option<KvorumBackup>,
     pub delete_backups: Vec<String>,
     pub create_archiver: bool,
+    /// The archivers whose nodes a new one must avoid.
+    pub lost_archivers: Vec<String>,
     pub delete_pods: Vec<String>,
     pub events: Vec<Event>,
     pub requeue_after: Duration,
@@ -89,6 +91,8 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
     };
     plan.report("Ready", ready, &cause, now);
     archive::plan(observed, &mut plan, now);
+    let archived = archive::current_status(observed).and_then(|status| status.unrelated.as_ref());
+    unrelated::plan(schedule, history.newest_in(&spec.store), archived, &mut plan, now);
     plan
 }
 
@@ -177,15 +181,15 @@ fn phase(backup: &KvorumBackup) -> BackupPhase {
     backup.status.as_ref().and_then(|status| status.phase).unwrap_or(BackupPhase::Pending)
 }
 
-/// The backups of one schedule.
+/// The backups that one schedule has run. An adoption is not a run, because its data is older than its resource.
 struct History<'a> {
     newest_first: Vec<&'a KvorumBackup>,
 }
 
 impl<'a> History<'a> {
     fn new(backups: &'a [KvorumBackup]) -> Self {
-        let mut newest_first: Vec<_> =
-            backups.iter().filter(|backup| backup.metadata.deletion_timestamp.is_none()).collect();
+        let live = backups.iter().filter(|backup| backup.metadata.deletion_timestamp.is_none());
+        let mut newest_first: Vec<_> = live.filter(|backup| !adoption::is_adoption(backup)).collect();
         newest_first.sort_by_key(|backup| Reverse((creation_time(*backup), &backup.metadata.name)));
         Self { newest_first }
     }
@@ -206,19 +210,30 @@ impl<'a> History<'a> {
         matching.filter_map(|backup| Some((backup, backup.status.as_ref()?)))
     }
 
+    /// Returns the successful backups that are not suspect.
+    fn good(&self) -> impl Iterator<Item = (&'a KvorumBackup, &'a KvorumBackupStatus)> {
+        self.in_phase(BackupPhase::Succeeded).filter(|(_, status)| status.suspect.is_none())
+    }
+
+    fn newest_in(&self, store: &BackupStore) -> Option<&'a KvorumBackupStatus> {
+        let mut succeeded = self.in_phase(BackupPhase::Succeeded);
+        succeeded.find(|(backup, _)| is_same_location(&backup.spec.store, store)).map(|(_, status)| status)
+    }
+
     /// Merges the results into the status. They only move forward, so deleting a resource hides no failure.
     fn summarize(&self, status: &mut KvorumBackupScheduleStatus) {
         status.active_backup = self.active().map(ResourceExt::name_any);
         let created = self.newest_first.first().map(|backup| Time(creation_time(*backup)));
         status.last_schedule_time = status.last_schedule_time.take().max(created);
-        if let Some((backup, result)) = self.in_phase(BackupPhase::Succeeded).next()
+        if let Some((backup, result)) = self.good().next()
             && result.completion_time > status.last_successful_time
         {
             status.last_successful_time.clone_from(&result.completion_time);
             status.last_successful_backup = Some(backup.name_any());
         }
+        let results = self.newest_first.iter().filter_map(|backup| backup.status.as_ref());
         let failures =
-            self.newest_first.iter().filter_map(|backup| backup.status.as_ref()?.last_failure.clone());
+            results.filter_map(|result| suspect_failure(result).or_else(|| result.last_failure.clone()));
         let newest = failures.chain(status.last_failure.take()).max_by_key(|failure| failure.time.0);
         status.last_failure =
             newest.filter(|failure| Some(&failure.time) > status.last_successful_time.as_ref());
@@ -227,7 +242,7 @@ impl<'a> History<'a> {
     fn problem(&self, status: &KvorumBackupScheduleStatus) -> Option<Cause> {
         let delay = self.active().and_then(|backup| delay_cause(backup.status.as_ref()?));
         delay.or_else(|| status.last_failure.as_ref().map(Cause::from)).or_else(|| {
-            let (_, newest) = self.in_phase(BackupPhase::Succeeded).next()?;
+            let (_, newest) = self.good().next()?;
             condition::find(&newest.conditions, PRUNED)
                 .filter(|pruned| pruned.status == "False")
                 .map(Cause::from)
@@ -235,26 +250,39 @@ impl<'a> History<'a> {
     }
 
     /// Returns the resources that exceed a history limit, were replaced, or whose data retention has deleted.
-    /// The newest successful backup is never among them.
+    /// The newest good backup is never among them.
     fn expired(&self, schedule: &KvorumBackupSchedule) -> Vec<String> {
         let limit = |limit: i32| usize::try_from(limit).unwrap_or(0).max(1);
         let failed = self.in_phase(BackupPhase::Failed).skip(limit(schedule.spec.failed_history_limit));
         let mut expired: Vec<_> = failed.map(|(backup, _)| backup).chain(self.unfinished().skip(1)).collect();
-        let mut succeeded = self.in_phase(BackupPhase::Succeeded).enumerate();
-        if let Some((_, (newest, result))) = succeeded.next() {
-            for (index, (backup, status)) in succeeded {
-                let is_pruned = is_same_location(&backup.spec.store, &newest.spec.store)
-                    && status.snapshot_time < result.oldest_retained_time;
-                if is_pruned || index >= limit(schedule.spec.successful_history_limit) {
-                    expired.push(backup);
-                }
-            }
-        }
+        // Suspect backups have their own count, so that they displace no good one.
+        let kept = limit(schedule.spec.successful_history_limit);
+        let suspect = self.in_phase(BackupPhase::Succeeded).filter(|(_, status)| status.suspect.is_some());
+        expired.extend(suspect.skip(kept).chain(self.good().skip(kept)).map(|(backup, _)| backup));
+        let pruned = self.pruned();
+        let remaining = self.good().take(kept).skip(1).map(|(backup, _)| backup);
+        expired.extend(remaining.filter(|backup| pruned.contains(backup)));
         expired.into_iter().map(ResourceExt::name_any).collect()
     }
-}
 
-/// Returns whether two stores hold the same data, regardless of their credentials.
-fn is_same_location(a: &BackupStore, b: &BackupStore) -> bool {
-    a.url == b.url && a.endpoint == b.endpoint && a.persistent_volume_claim == b.persistent_volume_claim
+    /// Returns the backups whose data the newest good backup's retention has deleted.
+    ///
+    /// Retention covers one history and orders it by revision, but reports only the time of the oldest backup that it
+    /// kept. A clock may have been wrong, so a backup must be older by both measures.
+    fn pruned(&self) -> Vec<&'a KvorumBackup> {
+        let Some((newest, result)) = self.good().next() else { return Vec::new() };
+        let related = self.good().filter(|(backup, status)| {
+            is_same_location(&backup.spec.store, &newest.spec.store) && status.history == result.history
+        });
+        let (older, kept): (Vec<_>, Vec<_>) =
+            related.partition(|(_, status)| status.snapshot_time < result.oldest_retained_time);
+        let Some(lowest_kept) = kept.iter().map(|(_, status)| status.revision).min() else {
+            return Vec::new();
+        };
+        older
+            .into_iter()
+            .filter(|(_, status)| status.revision <= lowest_kept)
+            .map(|(backup, _)| backup)
+            .collect()
+    }
 }

@@ -62,7 +62,12 @@ pub(super) fn promote(migrate: &MigrateBootstrap, token: &str, start_before: Tim
 }
 
 fn restore_args(restore: &RestoreBootstrap) -> Vec<String> {
+    // An ID or a path may name data that the schedule did not write, such as a manual backup.
+    let is_named = restore.backup_id.is_some() || restore.snapshot.is_some();
+    let schedule = restore.schedule.as_ref().filter(|_| !is_named);
     let flags = [
+        schedule.map(|schedule| format!("--schedule={}", schedule.name)),
+        restore.history.as_ref().map(|id| format!("--history={id}")),
         restore.backup_id.as_ref().map(|id| format!("--backup={id}")),
         restore.snapshot.as_ref().map(|path| format!("--snapshot={path}")),
         restore.skip_hash_check.then(|| "--skip-hash-check".to_owned()),

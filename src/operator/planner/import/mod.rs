@@ -20,14 +20,19 @@ use kvorum_api::{
     ConditionReason, ImportFailure, ImportPhase, ImportStatus, KvorumClusterSpec, MigrationStatus,
     PromotionResult,
 };
+use kvorum_core::transfer::RestoreResult;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus as FollowerStatus};
 
 pub use self::command::{JobKind, JobRequest};
 pub use self::supervise::{failure, transfer_failure};
+use crate::backup::whole_seconds;
 use crate::observed::Observed;
 
 /// Limits the status writes that a busy migration source causes.
 const PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+
+/// How long a promoted cluster waits for the restore job to exit. Only its result has the time and the history.
+const RESULT_WAIT: SignedDuration = SignedDuration::from_secs(15);
 
 /// What the reconciler observed of the import.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +78,8 @@ pub struct Job {
     pub since: Timestamp,
     /// The address of its status endpoint.
     pub address: Option<String>,
+    /// The result of a restore that has succeeded.
+    pub restored: Option<RestoreResult>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -139,6 +146,13 @@ pub fn decide(observed: &Observed) -> Option<Decision> {
     };
     record_progress(observed, &mut decision.status);
     match standby_phase(observed) {
+        Some(StandbyPhase::Promoted) if awaits_result(observed, &decision.status.import) => {
+            decision.status.import.completion_time.get_or_insert(Time(observed.now));
+            decision.status.import.last_failure = None;
+            let message = format!("waiting for the result of {}", kind.name(&observed.cluster.name));
+            decision.set(ImportPhase::Loading, ConditionReason::LoadingData, message);
+            return Some(decision);
+        }
         Some(StandbyPhase::Promoted) => complete(observed, &mut decision),
         Some(StandbyPhase::OwnData) => keep_own_data(&mut decision),
         _ => {
@@ -215,8 +229,26 @@ fn record_progress(observed: &Observed, status: &mut MigrationStatus) {
     }
 }
 
+fn restore_job(observed: &Observed) -> Option<&Job> {
+    observed.import.jobs.as_ref()?.get(&JobKind::Restore)
+}
+
+/// The members report the promotion a moment before the job that requested it exits.
+fn awaits_result(observed: &Observed, status: &ImportStatus) -> bool {
+    let is_recent = |time: &Time| observed.now.duration_since(time.0).abs() < RESULT_WAIT;
+    restore_job(observed).is_some_and(|job| matches!(job.state, JobState::Starting | JobState::Running))
+        && status.phase != ImportPhase::Completed
+        && status.completion_time.as_ref().is_none_or(is_recent)
+        && !observed.deleting
+}
+
 fn complete(observed: &Observed, decision: &mut Decision) {
     let status = &mut decision.status;
+    let result = restore_job(observed).and_then(|job| job.restored.as_ref());
+    if let Some(result) = result.filter(|result| !result.already_restored) {
+        status.import.time = result.time.map(whole_seconds).map(Time);
+        status.import.history = Some(result.history.clone()).filter(|id| !id.is_empty());
+    }
     status.promotion_token = None;
     status.import.last_failure = None;
     status.import.completion_time.get_or_insert(Time(observed.now));
@@ -227,7 +259,10 @@ fn complete(observed: &Observed, decision: &mut Decision) {
     let revision = status.import.revision.unwrap_or_default();
     let (reason, message) = match &status.import.source {
         Some(source) => {
-            (ConditionReason::ImportCompleted, format!("imported revision {revision} from {source}"))
+            let mut message = format!("imported revision {revision} from {source}");
+            message.extend(status.import.history.as_ref().map(|id| format!(", history {id}")));
+            message.extend(status.import.time.as_ref().map(|time| format!(", as of {}", time.0)));
+            (ConditionReason::ImportCompleted, message)
         }
         None => (
             ConditionReason::ExistingDataKept,

@@ -166,9 +166,13 @@ pub fn transfer_failure(reason: FailureReason, message: &str) -> ImportFailure {
         Transfer::StoreUnavailable | Transfer::SourceUnavailable => ConditionReason::SourceUnavailable,
         Transfer::StoreAccessDenied | Transfer::SourceDenied => ConditionReason::SourceDenied,
         Transfer::BackupCorrupt => ConditionReason::SourceCorrupt,
-        Transfer::InvalidArgument | Transfer::UnsupportedVersion | Transfer::SourceChanged => {
-            ConditionReason::SourceInvalid
-        }
+        Transfer::InvalidArgument
+        | Transfer::UnsupportedVersion
+        | Transfer::SourceChanged
+        | Transfer::StoreRejected => ConditionReason::SourceInvalid,
+        Transfer::AmbiguousHistory => ConditionReason::AmbiguousHistory,
+        Transfer::TargetInGap => ConditionReason::TargetInGap,
+        Transfer::BackupSuspect => ConditionReason::BackupSuspect,
         Transfer::TargetOutsideWindow => ConditionReason::TargetNotRecoverable,
         Transfer::PromotionRefused => ConditionReason::PromotionRefused,
         _ => ConditionReason::ImportFailed,

@@ -66,7 +66,8 @@ fn reconcile(observed: &mut Observed) -> Vec<Action> {
         let jobs = observed.import.jobs.as_mut().unwrap();
         match action {
             Action::Start(JobRequest { kind, key, .. }) => {
-                let job = Job { key, state: JobState::Running, since: observed.now, address: None };
+                let job =
+                    Job { key, state: JobState::Running, since: observed.now, address: None, restored: None };
                 assert_eq!(jobs.insert(kind, job), None);
             }
             Action::Remove(kind) => assert!(jobs.remove(&kind).is_some()),
@@ -132,6 +133,61 @@ fn only_the_members_complete_a_restore() {
     observed.spec.bootstrap.restore.as_mut().unwrap().to_revision = Some(3);
     assert_idle(observed);
     assert_eq!(observed.status.restore, status);
+}
+
+#[test]
+fn a_schedule_restricts_the_restore_unless_the_data_is_named() {
+    for (more, expected) in [
+        (json!({}), "--schedule=nightly"),
+        (json!({ "history": "00112233aabbccdd" }), "--schedule=nightly --history=00112233aabbccdd"),
+        (json!({ "backupId": "manual" }), "--backup=manual"),
+        (json!({ "snapshot": "etcd.db" }), "--snapshot=etcd.db"),
+    ] {
+        let mut bootstrap = json!({ "restore": more });
+        bootstrap["restore"]["schedule"] = json!({ "name": "nightly" });
+        let command = started(&mut cluster(bootstrap, StandbyPhase::Empty));
+        assert_eq!(command, format!("backup restore {expected} --bump-revision=1000000000"));
+    }
+}
+
+#[test]
+fn a_restore_that_the_0_2_operator_began_is_not_restarted() {
+    let observed =
+        &mut cluster(json!({ "restore": { "schedule": { "name": "nightly" } } }), StandbyPhase::Loading);
+    let source = json!({ "schedule": { "name": "nightly" }, "bumpRevision": 1_000_000_000 });
+    let key = fingerprint(&json!([source, null, observed.spec.image]));
+    let job = Job { key, state: JobState::Running, since: observed.now, address: None, restored: None };
+    observed.import.jobs = Some([(JobKind::Restore, job)].into());
+    assert_idle(observed);
+    set_state(observed, JobKind::Restore, JobState::Succeeded);
+    set_phase(observed, StandbyPhase::Promoted);
+    assert_eq!(reconcile(observed), [Action::Remove(JobKind::Restore)]);
+    assert_idle(observed);
+}
+
+#[test]
+fn a_promoted_cluster_waits_briefly_for_the_point_that_the_restore_reached() {
+    let observed = &mut restoring(StandbyPhase::Empty);
+    started(observed);
+    set_phase(observed, StandbyPhase::Promoted);
+    assert_idle(observed);
+    assert_eq!(condition(observed, ConditionType::Ready), (False, LoadingData));
+    assert_eq!(condition(observed, ConditionType::Available).0, True);
+
+    let lost_job = &mut observed.clone();
+    assert_eq!((0..30).position(|_| !reconcile(lost_job).is_empty()), Some(12));
+    assert_eq!(condition(lost_job, ConditionType::Ready).0, True);
+
+    let time = "2026-03-01T09:29:58.5Z".parse().ok();
+    let job = observed.import.jobs.as_mut().unwrap().get_mut(&JobKind::Restore).unwrap();
+    job.restored = Some(RestoreResult { time, history: "h".into(), ..Default::default() });
+    job.state = JobState::Succeeded;
+    assert_eq!(reconcile(observed), [Action::Remove(JobKind::Restore)]);
+    assert_idle(observed);
+    let status = observed.status.restore.clone().unwrap();
+    assert_eq!((status.revision, status.history.as_deref()), (Some(40), Some("h")));
+    assert_eq!(json!(status.time), "2026-03-01T09:29:58Z");
+    assert_eq!(condition(observed, ConditionType::Ready).0, True);
 }
 
 #[test]
@@ -285,6 +341,9 @@ fn the_source_is_validated_and_can_only_be_edited() {
         (None, "{restore: {}}", "exactly one of backup"),
         (None, "{restore: {backup: {name: a}, toRevision: 4}}", "sets backup toRevision"),
         (None, "{restore: {directory: /b, snapshot: ../a}}", "snapshot is ../a"),
+        (None, "{restore: {directory: /b, history: '00112233aabbccdd', toRevision: 4}}", ""),
+        (None, "{restore: {directory: /b, history: abc}}", "history is abc"),
+        (None, "{restore: {backup: {name: a}, history: '00112233aabbccdd'}}", "already select"),
         (None, "{restore: {directory: b}}", "absolute path"),
         (None, "{restore: {directory: /b, skipHashCheck: true}}", "only to a snapshot"),
         (None, "{restore: {directory: /b}}, featureLevel: 0", "needs level 1"),

@@ -1,79 +1,64 @@
-//! The Pods of a backup attempt and of an archiver.
+//! The Pod of a backup attempt.
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
-use kvorum_api::{BackupStore, KvorumBackup, KvorumBackupSchedule, KvorumCluster};
-use kvorum_planner::backup::{archive, attempt};
+use kvorum_api::{BackupStore, KvorumBackup, KvorumCluster, KvorumClusterSpec};
+use kvorum_planner::backup::{ClusterState, adoption, attempt};
 
 use super::Image;
 use super::access::{Access, Credential, cluster_access};
-use super::helper::Helper;
+use super::helper::{Helper, Scratch};
 use super::store::store_access;
 
-/// Builds the Pod of the current attempt. Returns `None` if the cluster has no status yet.
-pub(crate) fn backup_pod(backup: &KvorumBackup, cluster: &KvorumCluster, image: &Image) -> Option<Pod> {
+/// Builds the Pod of the current attempt. Returns `None` if it needs a cluster that is absent or has no status yet.
+pub(crate) fn backup_pod(
+    backup: &KvorumBackup,
+    cluster: Option<&KvorumCluster>,
+    image: &Image,
+) -> Option<Pod> {
     let spec = &backup.spec;
-    let mut args = vec![
-        "backup".to_owned(),
-        "save".to_owned(),
-        format!("--name={}", attempt::backup_id(backup)),
-        format!("--id={}", backup.uid()?),
-    ];
-    args.extend(spec.schedule_name.as_ref().map(|name| format!("--schedule={name}")));
-    if let Some(retention) = &spec.retention {
-        args.extend(retention.keep_last.map(|count| format!("--keep-last={count}")));
-        args.extend(retention.max_age.as_deref().map(|age| format!("--keep-within={}", go_duration(age))));
-    }
+    let mut args =
+        vec!["backup".to_owned(), "save".to_owned(), format!("--name={}", attempt::backup_id(backup))];
+    let mut settings = spec.pod.clone();
+    let access = if adoption::pending_id(backup).is_some() {
+        args.push("--adopt".to_owned());
+        if !cluster.is_some_and(adoption::is_supported_by) {
+            settings.image.get_or_insert_with(|| image.name.clone());
+        }
+        store_access(&spec.store, false)
+    } else {
+        args.push(format!("--id={}", backup.uid()?));
+        args.extend(spec.schedule_name.as_ref().map(|name| format!("--schedule={name}")));
+        // `kvorumctl` 0.2 would prune good backups after a suspect one.
+        let is_suspect = ClusterState::of(&spec.cluster_name, cluster).suspicion().is_some();
+        if let Some(retention) = spec.retention.as_ref().filter(|_| !is_suspect) {
+            args.extend(retention.keep_last.map(|count| format!("--keep-last={count}")));
+            args.extend(
+                retention.max_age.as_deref().map(|age| format!("--keep-within={}", go_duration(age))),
+            );
+        }
+        access(cluster?, &spec.store)?
+    };
+    let default_spec = KvorumClusterSpec::default();
     let helper = Helper {
         name: attempt::pod_name(backup),
         namespace: &backup.namespace()?,
         cluster: &spec.cluster_name,
-        cluster_spec: &cluster.spec,
+        cluster_spec: cluster.map_or(&default_spec, |cluster| &cluster.spec),
         component: "backup",
         owner: backup.controller_owner_ref(&())?,
-        settings: &spec.pod,
-        image: &pinned_image(cluster, image),
+        settings: &settings,
+        image: &cluster.map_or_else(|| image.clone(), |cluster| pinned_image(cluster, image)),
         args,
-        access: access(cluster, &spec.store)?,
+        access,
         restart_policy: "Never",
+        scratch: Scratch::EmptyDir,
         serves_status: false,
     };
     Some(helper.pod())
 }
 
-/// Builds the archiver's Pod. Returns `None` without `spec.archive`, or if the cluster has no status yet.
-pub(crate) fn archiver_pod(
-    schedule: &KvorumBackupSchedule,
-    cluster: &KvorumCluster,
-    image: &Image,
-    now: Timestamp,
-) -> Option<Pod> {
-    let spec = &schedule.spec;
-    let args = vec![
-        "backup".to_owned(),
-        "archive".to_owned(),
-        format!("--schedule={}", schedule.name_any()),
-        format!("--flush-interval={}s", spec.archive.as_ref()?.flush_interval_seconds),
-    ];
-    let helper = Helper {
-        name: archive::pod_name(schedule, now),
-        namespace: &schedule.namespace()?,
-        cluster: &spec.cluster_name,
-        cluster_spec: &cluster.spec,
-        component: "archiver",
-        owner: schedule.controller_owner_ref(&())?,
-        settings: &spec.pod,
-        image: &pinned_image(cluster, image),
-        args,
-        access: access(cluster, &spec.store)?,
-        restart_policy: "Always",
-        serves_status: true,
-    };
-    Some(helper.pod())
-}
-
-fn access(cluster: &KvorumCluster, store: &BackupStore) -> Option<Access> {
+pub(super) fn access(cluster: &KvorumCluster, store: &BackupStore) -> Option<Access> {
     let (name, namespace, status) = (cluster.name_any(), cluster.namespace()?, cluster.status.as_ref()?);
     Some(
         cluster_access(&name, &namespace, &cluster.spec, status, Credential::Backup)
@@ -82,7 +67,7 @@ fn access(cluster: &KvorumCluster, store: &BackupStore) -> Option<Access> {
 }
 
 /// Prefers `status.image` to the operator's default, so that an operator upgrade does not restart the archiver.
-fn pinned_image(cluster: &KvorumCluster, default: &Image) -> Image {
+pub(super) fn pinned_image(cluster: &KvorumCluster, default: &Image) -> Image {
     let name = cluster.status.as_ref().and_then(|status| status.image.as_ref()).unwrap_or(&default.name);
     Image { name: name.clone(), pull_policy: default.pull_policy.clone() }
 }

@@ -21,9 +21,20 @@ use super::pod::{Image, port, some_list, some_map};
 use super::{FIELD_MANAGER, container_security_context, map, match_labels, pod_security_context};
 
 /// The label with a hash of the name of the mounted PVC. The name itself may be too long for a label.
-const VOLUME_LABEL: &str = "kvorum.dev/store-volume";
+pub(super) const VOLUME_LABEL: &str = "kvorum.dev/store-volume";
+
+/// Velero would restore a helper without its owner, and nothing would ever stop it.
+const VELERO_EXCLUDE_LABEL: &str = "velero.io/exclude-from-backup";
 
 pub(crate) const STATUS_PORT: u16 = 8088;
+
+/// What backs `/tmp`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scratch {
+    EmptyDir,
+    /// The container's writable layer.
+    Container,
+}
 
 pub(crate) struct Helper<'a> {
     pub(crate) name: String,
@@ -40,14 +51,17 @@ pub(crate) struct Helper<'a> {
     pub(crate) args: Vec<String>,
     pub(crate) access: Access,
     pub(crate) restart_policy: &'a str,
+    pub(crate) scratch: Scratch,
     pub(crate) serves_status: bool,
 }
 
 impl Helper<'_> {
     pub(crate) fn pod(mut self) -> Pod {
-        let empty_dir = Some(EmptyDirVolumeSource::default());
-        let scratch = Volume { name: "tmp".to_owned(), empty_dir, ..Volume::default() };
-        self.access = self.access.and(Access::volume(scratch, "/tmp", false));
+        if self.scratch == Scratch::EmptyDir {
+            let empty_dir = Some(EmptyDirVolumeSource::default());
+            let scratch = Volume { name: "tmp".to_owned(), empty_dir, ..Volume::default() };
+            self.access = self.access.and(Access::volume(scratch, "/tmp", false));
+        }
         let metadata = ObjectMeta {
             namespace: Some(self.namespace.to_owned()),
             labels: Some(self.labels()),
@@ -73,6 +87,7 @@ impl Helper<'_> {
             ("app.kubernetes.io/component", self.component),
             ("app.kubernetes.io/part-of", "kvorum"),
             ("app.kubernetes.io/managed-by", FIELD_MANAGER),
+            (VELERO_EXCLUDE_LABEL, "true"),
         ]));
         labels.extend(self.volume_hash().map(|hash| (VOLUME_LABEL.to_owned(), hash)));
         labels
@@ -110,6 +125,10 @@ impl Helper<'_> {
         }
         let image =
             self.settings.image.as_ref().or(self.cluster_spec.image.as_ref()).unwrap_or(&self.image.name);
+        let mut security_context = container_security_context(&self.cluster_spec.pod);
+        if self.scratch == Scratch::Container {
+            security_context.read_only_root_filesystem = Some(false);
+        }
         Container {
             name: CONTAINER.to_owned(),
             image: Some(image.clone()),
@@ -121,7 +140,7 @@ impl Helper<'_> {
             ports: self.serves_status.then(|| vec![port("status", STATUS_PORT)]),
             resources: Some(self.settings.resources.clone().unwrap_or_else(default_resources)),
             volume_mounts: some_list(&self.access.mounts),
-            security_context: Some(container_security_context(&self.cluster_spec.pod)),
+            security_context: Some(security_context),
             termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
             ..Container::default()
         }
@@ -154,6 +173,6 @@ fn default_resources() -> ResourceRequirements {
     ResourceRequirements { requests: Some(requests.into()), ..ResourceRequirements::default() }
 }
 
-fn hash(text: &str) -> String {
+pub(super) fn hash(text: &str) -> String {
     format!("{:08x}", crc32c::crc32c(text.as_bytes()))
 }

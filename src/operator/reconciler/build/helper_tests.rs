@@ -1,9 +1,31 @@
-//! What a backup Pod can access, and what it inherits from its cluster.
+//! What backup and archiver Pods can access, what they inherit from their cluster, and where they run.
 
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, from_value, json};
 
 use super::Image;
+use super::archiver::{archiver_pod, avoid_lost};
 use super::backup::backup_pod;
+use super::secrets_hash::{secret_uses, secrets_hash};
+
+fn default_image() -> Image {
+    Image { name: "default:1".into(), pull_policy: "Never".into() }
+}
+
+fn archiver(mut spec: Value, members: Value, second: i64) -> Pod {
+    let metadata = json!({ "name": "db", "namespace": "prod", "uid": "abcdef" });
+    (spec["clusterName"], spec["schedule"], spec["archive"]) = (json!("db"), json!("@daily"), json!({}));
+    let schedule = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
+    let status = json!({ "credentialsSecret": "db-credentials" });
+    let cluster =
+        from_value(json!({ "metadata": metadata, "spec": { "pod": members }, "status": status })).unwrap();
+    archiver_pod(&schedule, &cluster, &default_image(), jiff::Timestamp::from_second(second).unwrap())
+        .unwrap()
+}
+
+fn on_volume() -> Value {
+    json!({ "store": { "persistentVolumeClaim": { "claimName": "backups" } } })
+}
 
 fn build(mut spec: Value, cluster_spec: Value, status: Value) -> Value {
     let metadata = json!({ "name": "db", "namespace": "prod", "uid": "abcdef" });
@@ -11,13 +33,13 @@ fn build(mut spec: Value, cluster_spec: Value, status: Value) -> Value {
     let backup = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
     let cluster =
         from_value(json!({ "metadata": metadata, "spec": cluster_spec, "status": status })).unwrap();
-    json!(backup_pod(&backup, &cluster, &Image { name: "default:1".into(), pull_policy: "Never".into() }))
+    json!(backup_pod(&backup, Some(&cluster), &default_image()))
 }
 
 #[test]
 fn a_backup_gets_literal_arguments_and_only_the_read_only_credential() {
     let store = json!({
-        "url": "s3://b/$(AWS_SECRET_ACCESS_KEY)", "credentialsSecret": "s3", "caSecret": "ca",
+        "url": "s3://b/$(AWS_SECRET_ACCESS_KEY)", "credentialsSecret": "s3", "caSecret": "ca", "timeoutSeconds": 90,
         "encryption": { "type": "KMS", "kmsKeyId": "--key" },
     });
     let spec = json!({ "store": store, "scheduleName": "nightly", "retention": { "maxAge": "30d" } });
@@ -29,6 +51,7 @@ fn a_backup_gets_literal_arguments_and_only_the_read_only_credential() {
         "--endpoints=https://db-client.prod.svc:2379",
         "--store=s3://b/$$(AWS_SECRET_ACCESS_KEY)",
         "--keep-within=720h",
+        "--store-timeout=90s",
         "--sse=aws:kms",
         "--sse-kms-key-id=--key",
     ] {
@@ -57,4 +80,125 @@ fn a_backup_follows_its_cluster_but_is_never_selected_as_a_member() {
     assert_eq!([&spec["nodeSelector"]["pool"], &spec["serviceAccountName"]], ["db", "backup"]);
     assert_eq!(spec["containers"][0]["image"], "pinned:1");
     assert!(!spec.to_string().contains("https"), "TLS has not been rolled out yet");
+}
+
+#[test]
+fn a_suspect_cluster_is_backed_up_without_retention() {
+    let conditions = [("Available", "QuorumHealthy"), ("DataDiffers", "NoMajority")].map(|(kind, reason)| {
+        json!({ "type": kind, "status": "True", "reason": reason, "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z" })
+    });
+    let mut spec = on_volume();
+    (spec["scheduleName"], spec["retention"]) = (json!("nightly"), json!({ "keepLast": 1 }));
+    for (conditions, prunes) in [(&conditions[..1], true), (&conditions[..], false)] {
+        let pod = build(spec.clone(), json!({}), json!({ "conditions": conditions })).to_string();
+        assert!(pod.contains("--schedule=nightly") && !pod.contains("--adopt"));
+        assert_eq!(pod.contains("--keep-last"), prunes);
+    }
+}
+
+#[test]
+fn an_adoption_needs_no_cluster_never_prunes_and_runs_an_image_that_supports_it() {
+    let metadata = json!({ "name": "db", "namespace": "prod", "uid": "a", "annotations": { "kvorum.dev/backup-id": "db" } });
+    let mut spec = on_volume();
+    (spec["clusterName"], spec["scheduleName"], spec["retention"]) =
+        (json!("db"), json!("s"), json!({ "keepLast": 1 }));
+    let backup = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
+    for (release, image) in [(None, "default:1"), (Some("0.2"), "default:1"), (Some("0.3"), "members:1")] {
+        let cluster = release.map(|release| {
+            let status = json!({ "kvorumVersion": release });
+            from_value(json!({ "metadata": metadata, "spec": { "image": "members:1" }, "status": status }))
+                .unwrap()
+        });
+        let container = backup_pod(&backup, cluster.as_ref(), &default_image())
+            .unwrap()
+            .spec
+            .unwrap()
+            .containers
+            .remove(0);
+        assert_eq!(container.image.unwrap(), image);
+        assert_eq!(
+            container.args.unwrap().join(" "),
+            "backup save --name=db --adopt --store=file:///var/lib/kvorum-backups/ --result-file=/dev/termination-log"
+        );
+    }
+}
+
+#[test]
+fn the_archiver_has_an_empty_dir_only_if_it_cannot_write_to_the_images_tmp() {
+    for (members, has_empty_dir) in [
+        (json!({}), false),
+        (json!({ "containerSecurityContext": { "readOnlyRootFilesystem": true } }), true),
+        (json!({ "containerSecurityContext": { "runAsUser": 1234 } }), true),
+        (json!({ "securityContext": {} }), true),
+    ] {
+        let pod = json!(archiver(on_volume(), members, 0));
+        assert_eq!(pod.to_string().contains("emptyDir"), has_empty_dir);
+        assert_eq!(pod["spec"]["containers"][0]["securityContext"]["readOnlyRootFilesystem"], has_empty_dir);
+        assert_eq!(pod["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"], "true");
+        assert_eq!(pod["metadata"]["ownerReferences"][0]["controller"], true);
+    }
+}
+
+#[test]
+fn the_archiver_leaves_a_lost_node_quickly_unless_its_schedule_says_otherwise() {
+    let members = json!({ "tolerations": [{ "operator": "Exists" }] });
+    let seconds = |spec| {
+        let tolerations = archiver(spec, members.clone(), 0).spec.unwrap().tolerations.unwrap();
+        tolerations.iter().map(|toleration| toleration.toleration_seconds).collect::<Vec<_>>()
+    };
+    let mut spec = on_volume();
+    assert_eq!(seconds(spec.clone()), [Some(5), Some(5), None]);
+    spec["pod"] =
+        json!({ "tolerations": [{ "key": "node.kubernetes.io/unreachable", "tolerationSeconds": 90 }] });
+    assert_eq!(seconds(spec), [Some(5), Some(90)]);
+}
+
+#[test]
+fn a_replacement_avoids_the_lost_archiver_instead_of_joining_its_volume() {
+    let (old, mut new) = (archiver(on_volume(), json!({}), 0), archiver(on_volume(), json!({}), 1));
+    assert_eq!(old.metadata.annotations, new.metadata.annotations);
+    avoid_lost(&mut new, &[]);
+    assert!(json!(new)["spec"]["affinity"]["podAffinity"].is_object());
+    avoid_lost(&mut new, &[old.metadata.name.clone().unwrap()]);
+    let affinity = new.spec.unwrap().affinity.unwrap();
+    assert_eq!(affinity.pod_affinity, None);
+    let term = affinity
+        .pod_anti_affinity
+        .unwrap()
+        .required_during_scheduling_ignored_during_execution
+        .unwrap()
+        .remove(0);
+    let (label, value) = term.label_selector.unwrap().match_labels.unwrap().pop_first().unwrap();
+    assert!(old.metadata.labels.unwrap()[&label] == value && new.metadata.labels.unwrap()[&label] != value);
+}
+
+#[test]
+fn the_secrets_hash_follows_the_used_values_and_depends_on_the_secrets_uid() {
+    let variable =
+        json!({ "name": "HTTPS_PROXY", "valueFrom": { "secretKeyRef": { "name": "proxy", "key": "url" } } });
+    let store = json!({ "url": "s3://b", "credentialsSecret": "s3", "caSecret": "ca" });
+    let pod = archiver(json!({ "store": store, "pod": { "env": [variable] } }), json!({}), 0);
+    let hash = |name: &str, pointer: &str| {
+        let read = |used: &str| {
+            let data = json!({ "url": "YQ==", "backup": "YQ==", "operator": "YQ==", "ca.crt": "YQ==" });
+            let mut secret = json!({ "metadata": { "uid": "u", "resourceVersion": "1" }, "data": data });
+            if used == name {
+                *secret.pointer_mut(pointer).unwrap() = json!("Yg==");
+            }
+            from_value(secret).unwrap()
+        };
+        let secrets = secret_uses(&pod).into_iter().map(|used| (read(used.name), used));
+        secrets_hash(&secrets.map(|(secret, used)| (used, secret)).collect::<Vec<_>>())
+    };
+    for (name, pointer, changes) in [
+        ("s3", "/data/operator", true),
+        ("s3", "/metadata/uid", true),
+        ("s3", "/metadata/resourceVersion", false),
+        ("proxy", "/data/url", true),
+        ("ca", "/data/ca.crt", true),
+        ("db-credentials", "/data/backup", true),
+        ("db-credentials", "/data/operator", false),
+    ] {
+        assert_eq!(hash(name, pointer) != hash("", ""), changes, "{name} {pointer}");
+    }
 }

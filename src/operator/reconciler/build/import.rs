@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use kvorum_api::{Bootstrap, HelperPodSettings};
 
 use super::access::{Access, Credential, cluster_access};
-use super::helper::Helper;
+use super::helper::{Helper, Scratch};
 use super::{Image, owner};
 use crate::import::{JobKind, JobRequest};
 use crate::observed::{Identity, Observed};
@@ -37,6 +37,7 @@ pub(crate) fn import_pod(
         args: request.args.clone(),
         access: target_access(observed).and(source),
         restart_policy: "Never",
+        scratch: Scratch::EmptyDir,
         serves_status: request.kind == JobKind::Follow,
     }
     .pod();

@@ -19,7 +19,7 @@ type Entries = BTreeMap<String, String>;
 const LAST_APPLIED: &str = "kvorum.dev/applied-metadata";
 
 /// Without it, Cluster Autoscaler keeps every node that runs a Pod of a custom controller.
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+pub(super) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Labels and annotations from the spec, without the keys that the operator uses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 //! cascade must never reach the data.
 
 pub(crate) mod access;
+pub(crate) mod archiver;
 pub(crate) mod backup;
 mod budget;
 mod claim;
@@ -19,6 +20,7 @@ pub(crate) mod metadata;
 mod network_policy;
 mod pod;
 mod quota;
+pub(crate) mod secrets_hash;
 mod services;
 mod tls;
 pub(crate) mod store;

@@ -37,12 +37,14 @@ fn store_flags(store: &BackupStore) -> Vec<String> {
         EncryptionType::Aes256 => "AES256",
         EncryptionType::Kms => "aws:kms",
     });
+    let timeout = store.timeout_seconds.map(|seconds| format!("{seconds}s"));
     let flags = [
         ("store", Some(url.as_str())),
         ("store-endpoint", store.endpoint.as_deref()),
         ("store-region", store.region.as_deref()),
         ("store-workload-identity", store.workload_identity.then_some("true")),
         ("store-virtual-hosted", store.virtual_hosted_style.then_some("true")),
+        ("store-timeout", timeout.as_deref()),
         ("sse", algorithm),
         ("sse-kms-key-id", encryption.and_then(|encryption| encryption.kms_key_id.as_deref())),
     ];

@@ -2,13 +2,15 @@
 
 use console::{Style, style};
 use jiff::Timestamp;
-use kvorum_api::{MemberHealth, MemberRole, MemberState, Phase};
+use kvorum_api::{MemberHealth, MemberRole, MemberState, Phase, RecoverableWindow};
 
 use super::summary::{Backups, Member, Summary};
 use crate::output::{self, bytes, labeled, relative};
+use crate::restore::describe_point;
 
 const NO_ACTION: &str = "No action needed.";
 const BAR_CELLS: usize = 20;
+const GAPS_SHOWN: usize = 2;
 
 pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String {
     let field = |label: &str, color: Style, text: &str| {
@@ -26,8 +28,10 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
         ("TLS", Some(certificates(summary, now))),
         ("Auth", Some(auth.to_owned())),
         ("Migration", summary.migration_lag.map(|lag| format!("read-only, {lag} revisions behind etcd"))),
+        ("Restored", summary.restore.as_ref().map(describe_point)),
         ("Backup", summary.backups.as_ref().map(|found| backups(found, now))),
         ("Archive", window.map(|window| format!("{:.0} to {:.0}", window.first_time.0, window.last_time.0))),
+        ("Gaps", window.and_then(gaps)),
     ];
     let facts = facts.into_iter().filter_map(|(label, text)| Some(field(label, Style::new().dim(), &text?)));
     let mut rows = vec![
@@ -111,6 +115,19 @@ fn backups(backups: &Backups, now: Timestamp) -> String {
         Some(next) => format!("{last}, next {}", relative(next.0, now)),
         None => format!("{last}, none scheduled"),
     }
+}
+
+/// Lists the newest periods that cannot be restored by time.
+fn gaps(window: &RecoverableWindow) -> Option<String> {
+    if window.gaps.is_empty() {
+        return window.history.is_none().then(|| "unknown (Kvorum 0.2 does not record them)".to_owned());
+    }
+    let newest = window.gaps.iter().rev().take(GAPS_SHOWN).map(|gap| {
+        let (start, end) = (gap.start_time.0, gap.end_time.0);
+        format!("{start:.0} to {end:.0} (revisions {} to {})", gap.start_revision, gap.end_revision)
+    });
+    let older = (window.gaps.len() > GAPS_SHOWN).then(|| "and older ones (see -o yaml)".to_owned());
+    Some(newest.chain(older).collect::<Vec<_>>().join(", "))
 }
 
 fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now: Timestamp) -> [String; 7] {
@@ -208,6 +225,24 @@ db-2    follower  in sync  -    c
 
 No action needed.";
         assert_eq!(screen(&summary), expected);
+    }
+
+    #[test]
+    fn gaps_are_listed_and_never_assumed_absent() {
+        let describe = |more: &str| {
+            let time = fixture::NOW;
+            let window = format!(
+                "{{firstRevision: 1, firstTime: '{time}', lastRevision: 9, lastTime: '{time}', {more}}}"
+            );
+            gaps(&serde_yaml::from_str(&window).unwrap())
+        };
+        assert_eq!(describe("history: a"), None);
+        assert!(describe("").unwrap().starts_with("unknown"));
+        let gap = "{startTime: '2026-03-01T09:00:00Z', endTime: '2026-03-01T09:00:40Z', startRevision: 3, endRevision: 7}";
+        assert_eq!(
+            describe(&format!("history: a, gaps: [{gap}]")).unwrap(),
+            "2026-03-01T09:00:00Z to 2026-03-01T09:00:40Z (revisions 3 to 7)"
+        );
     }
 
     #[test]

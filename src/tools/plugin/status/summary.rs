@@ -3,9 +3,12 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kvorum_api::{
-    BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType, KvorumBackup,
-    KvorumBackupSchedule, KvorumCluster, KvorumClusterStatus, MemberStatus, Phase, RecoverableWindow,
+    BackupPhase, CertificateStatus, Condition, ConditionReason, ConditionStatus, ConditionType, ImportPhase,
+    ImportStatus, KvorumBackup, KvorumBackupSchedule, KvorumCluster, KvorumClusterStatus, MemberStatus,
+    Phase, RecoverableWindow,
 };
+use kvorum_planner::backup::archive::ARCHIVING;
+use kvorum_planner::backup::{adoption, unrelated};
 use serde::Serialize;
 
 use crate::session::{activity, condition, status_of, user_error};
@@ -27,6 +30,8 @@ pub(crate) struct Summary {
     pub auth_enabled: Option<bool>,
     /// Revisions that a migration has yet to copy from etcd.
     pub migration_lag: Option<i64>,
+    /// The restore that gave the cluster its data, once it is complete.
+    pub restore: Option<ImportStatus>,
     /// `None` if the backup resources cannot be read.
     pub backups: Option<Backups>,
     pub members: Vec<Member>,
@@ -111,6 +116,7 @@ impl Summary {
                 .migration
                 .filter(|found| found.import.completion_time.is_none())
                 .and_then(|found| found.lag_revisions),
+            restore: status.restore.filter(|restore| restore.phase == ImportPhase::Completed),
             members: members.collect(),
             operation: if action.is_some() {
                 status
@@ -140,23 +146,27 @@ impl Summary {
 
     pub(super) fn add_backups(&mut self, schedules: &[KvorumBackupSchedule], backups: &[KvorumBackup]) {
         let statuses = || schedules.iter().filter_map(|schedule| schedule.status.clone());
-        let last_in = |phase: BackupPhase| {
-            let ended = backups.iter().filter_map(|backup| {
-                let status = backup.status.as_ref().filter(|status| status.phase == Some(phase))?;
-                Some((status.completion_time.clone()?, backup.name_any()))
-            });
-            ended.max()
-        };
+        let succeeded = backups
+            .iter()
+            .filter_map(|backup| Some((backup.status.as_ref()?.success_time()?.clone(), backup.name_any())));
+        let unusable = backups.iter().filter(|backup| !adoption::is_adoption(backup)).filter_map(|backup| {
+            let status = backup.status.as_ref()?;
+            let problem = match status.phase? {
+                BackupPhase::Failed => "failed",
+                BackupPhase::Succeeded if status.suspect.is_some() => "is suspect",
+                _ => return None,
+            };
+            Some(((status.completion_time.clone()?, backup.name_any()), problem))
+        });
         let scheduled =
             statuses().filter_map(|status| status.last_successful_time.zip(status.last_successful_backup));
-        let last = scheduled.chain(last_in(BackupPhase::Succeeded)).max();
-        if let Some((_, name)) = last_in(BackupPhase::Failed).filter(|failed| Some(failed) > last.as_ref()) {
-            self.warn(&format!("The last backup failed; see `kubectl describe kvb {name}`"));
+        let last = scheduled.chain(succeeded).max();
+        if let Some(((_, name), problem)) = unusable.max().filter(|(ended, _)| Some(ended) > last.as_ref()) {
+            self.warn(&format!("The last backup {problem}; see `kubectl describe kvb {name}`"));
         }
         for schedule in schedules {
-            let conditions = schedule.status.iter().flat_map(|status| &status.conditions);
-            for condition in conditions.filter(|condition| condition.status == "False") {
-                self.warn(&format!("Schedule {}: {}", schedule.name_any(), condition.message));
+            for problem in schedule_problems(schedule) {
+                self.warn(&format!("Schedule {}: {problem}", schedule.name_any()));
             }
         }
         let (last_time, last_name) = last.unzip();
@@ -184,6 +194,33 @@ impl Summary {
     }
 }
 
+fn schedule_problems(schedule: &KvorumBackupSchedule) -> Vec<String> {
+    let status = schedule.status.clone().unwrap_or_default();
+    let is_problem = |kind: &str, status: &str, reason: &str| {
+        status == "False"
+            || (kind == unrelated::HISTORIES_KNOWN && status != "True" && reason != unrelated::NOT_CHECKED)
+    };
+    let failing =
+        status.conditions.iter().filter(|found| is_problem(&found.type_, &found.status, &found.reason));
+    let mut problems: Vec<_> = failing.map(|found| found.message.clone()).collect();
+    let archiving = status.conditions.iter().find(|found| found.type_ == ARCHIVING);
+    if schedule.spec.archive.is_some() && archiving.is_none_or(|found| found.status == "Unknown") {
+        let cause = archiving.map_or("The operator has not reported on it", |found| &found.message);
+        problems.push(format!("Archiving is not confirmed. {cause}"));
+    }
+    problems.extend(status.unrelated_histories.and_then(|report| {
+        let acknowledged = &schedule.spec.acknowledged_histories;
+        let open = unrelated::unacknowledged(&report, acknowledged).ids;
+        let all: Vec<_> = acknowledged.iter().map(String::as_str).chain(open.iter().copied()).collect();
+        let patch = serde_json::json!({ "spec": { "acknowledgedHistories": all } });
+        let (name, namespace) = (schedule.name_any(), schedule.namespace()?);
+        (!open.is_empty()).then(|| {
+            format!("To acknowledge: kubectl patch kvbs {name} -n {namespace} --type=merge -p '{patch}'")
+        })
+    }));
+    problems
+}
+
 fn ca_rotation(cluster: &KvorumCluster) -> Option<String> {
     let tls = condition(cluster, ConditionType::TLSReady)?;
     (tls.reason == ConditionReason::RotatingCA).then(|| tls.message.clone())
@@ -191,10 +228,22 @@ fn ca_rotation(cluster: &KvorumCluster) -> Option<String> {
 
 /// Returns the last failure of a restore or migration, if no retry can fix it.
 fn import_error(status: &KvorumClusterStatus) -> Option<String> {
-    use ConditionReason::{SourceCorrupt, SourceDenied, SourceInvalid, SourceNotFound, TargetNotRecoverable};
+    use ConditionReason::{
+        AmbiguousHistory, BackupSuspect, SourceCorrupt, SourceDenied, SourceInvalid, SourceNotFound,
+        TargetInGap, TargetNotRecoverable,
+    };
     let import = status.restore.as_ref().or(status.migration.as_ref().map(|migration| &migration.import))?;
     let failure = import.last_failure.as_ref().filter(|_| import.completion_time.is_none())?;
-    let reasons = [SourceCorrupt, SourceDenied, SourceInvalid, SourceNotFound, TargetNotRecoverable];
+    let reasons = [
+        SourceCorrupt,
+        SourceDenied,
+        SourceInvalid,
+        SourceNotFound,
+        TargetNotRecoverable,
+        TargetInGap,
+        AmbiguousHistory,
+        BackupSuspect,
+    ];
     reasons.contains(&failure.reason).then(|| failure.message.clone())
 }
 
@@ -284,6 +333,64 @@ mod tests {
         assert_eq!(summarize(json!({ "operation": operation })).action, None);
     }
 
+    fn schedule_warnings(spec: Value, status: Value) -> Vec<String> {
+        let mut schedule =
+            json!({ "metadata": { "name": "nightly", "namespace": "prod" }, "spec": spec, "status": status });
+        schedule["spec"]["clusterName"] = json!("db");
+        (schedule["spec"]["schedule"], schedule["spec"]["store"]) = (json!("@daily"), json!({}));
+        let mut summary = Summary::default();
+        summary.add_backups(&[serde_json::from_value(schedule).unwrap()], &[]);
+        summary.warnings
+    }
+
+    #[test]
+    fn archiving_warns_unless_it_is_confirmed() {
+        let status = |status: &str| {
+            let time = crate::fixture::NOW;
+            json!({ "conditions": [
+                { "type": "Archiving", "status": status, "reason": "Any", "message": "Why", "lastTransitionTime": time },
+            ] })
+        };
+        let warnings = |status| schedule_warnings(json!({ "archive": {} }), status).join("\n");
+        assert_eq!(warnings(status("True")), "");
+        assert_eq!(warnings(status("False")), "Schedule nightly: Why");
+        assert_eq!(warnings(status("Unknown")), "Schedule nightly: Archiving is not confirmed. Why");
+        assert!(warnings(Value::Null).contains("not confirmed"));
+        assert!(schedule_warnings(json!({}), Value::Null).is_empty());
+    }
+
+    #[test]
+    fn the_command_to_acknowledge_a_history_keeps_the_earlier_ones() {
+        let time = crate::fixture::NOW;
+        let history = json!({ "id": "b", "revision": 9, "time": time, "snapshotBytes": 1 });
+        let status = json!({ "unrelatedHistories": { "count": 1, "newest": [history], "updateTime": time } });
+        let warnings = schedule_warnings(json!({ "acknowledgedHistories": ["a"] }), status.clone());
+        let command =
+            r#"kvbs nightly -n prod --type=merge -p '{"spec":{"acknowledgedHistories":["a","b"]}}'"#;
+        assert!(warnings[0].ends_with(command), "{warnings:?}");
+        assert!(schedule_warnings(json!({ "acknowledgedHistories": ["b"] }), status).is_empty());
+    }
+
+    #[test]
+    fn neither_a_suspect_nor_an_adopted_backup_passes_for_a_recent_one() {
+        let backup = |name: &str, mut status: Value| {
+            (status["phase"], status["backupId"]) = (json!("Succeeded"), json!(name));
+            let spec = json!({ "clusterName": "db", "store": {} });
+            serde_json::from_value(json!({ "metadata": { "name": name }, "spec": spec, "status": status }))
+                .unwrap()
+        };
+        let at = |hour: u8| format!("2026-03-01T0{hour}:00:00Z");
+        let mut summary = Summary::default();
+        let backups = [
+            backup("good", json!({ "completionTime": at(2) })),
+            backup("doubted", json!({ "completionTime": at(3), "suspect": "CORRUPT" })),
+            backup("old", json!({ "completionTime": at(4), "snapshotTime": at(1), "adopted": true })),
+        ];
+        summary.add_backups(&[], &backups);
+        assert_eq!(summary.backups.unwrap().last_name.as_deref(), Some("good"));
+        assert_eq!(summary.warnings, ["The last backup is suspect; see `kubectl describe kvb doubted`"]);
+    }
+
     #[test]
     fn a_ca_rotation_is_an_operation() {
         let rotating = json!({
@@ -295,7 +402,11 @@ mod tests {
 
     #[test]
     fn a_restore_needs_action_only_if_a_retry_cannot_help() {
-        for (reason, expected) in [("SourceNotFound", Some("fix it")), ("SourceUnavailable", None)] {
+        for (reason, expected) in [
+            ("SourceNotFound", Some("fix it")),
+            ("AmbiguousHistory", Some("fix it")),
+            ("SourceUnavailable", None),
+        ] {
             let failure = json!({ "reason": reason, "message": "fix it" });
             let summary = summarize(json!({ "restore": { "phase": "Pending", "lastFailure": failure } }));
             assert_eq!(summary.action.as_deref(), expected);

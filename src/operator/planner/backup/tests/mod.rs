@@ -3,6 +3,7 @@
 mod archive;
 mod attempt;
 mod schedule;
+mod unrelated;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -71,6 +72,30 @@ fn a_daily_backup_runs_once_on_the_days_when_clocks_change() {
                 assert_eq!((cron.latest(now), cron.next(now)), (Some(pair[0]), Some(pair[1])), "at {now}");
             }
         }
+    }
+}
+
+#[test]
+fn midnight_and_annually_are_aliases() {
+    for (schedule, expected) in [("@midnight", "2026-06-02T00:00Z"), ("@annually", "2027-01-01T00:00Z")] {
+        assert_eq!(ZonedCron::parse(schedule, "UTC").unwrap().next(at("10:30:00")), expected.parse().ok());
+    }
+}
+
+#[test]
+fn a_cluster_that_may_serve_wrong_data_is_suspect() {
+    for (kind, status, reason, is_suspect) in [
+        ("DataDiffers", "True", "NoMajority", true),
+        ("Degraded", "True", "CorruptAlarm", true),
+        ("Degraded", "True", "MemberUnhealthy", false),
+        ("DataDiffers", "False", "Settled", false),
+    ] {
+        let conditions = [("Available", "True", "QuorumHealthy"), (kind, status, reason)].map(|(kind, status, reason)| {
+            json!({ "type": kind, "status": status, "reason": reason, "message": "", "lastTransitionTime": at("10:00:00") })
+        });
+        let cluster = parse(json!({ "metadata": {}, "spec": {}, "status": { "conditions": conditions } }));
+        let state = ClusterState::of("db", Some(&cluster));
+        assert_eq!((state.suspicion().is_some(), state.blocker()), (is_suspect, None), "{reason}");
     }
 }
 

@@ -111,6 +111,83 @@ fn retention_removes_the_resources_of_its_own_store_only() {
     assert_eq!(db.step("14:01:00"), "1100 1300 1400");
 }
 
+/// Runs hourly backups from 11:00. Each has a history, a revision and a snapshot time.
+fn with_backups(backups: &[(Option<&str>, i64, &str)], oldest_kept: &str) -> Fixture {
+    let mut db = Fixture::new(json!({}));
+    for (hour, (history, revision, snapshot_time)) in (11..).zip(backups) {
+        db.step(&format!("{hour}:00:00"));
+        let status = db.finish(&format!("{hour}:01:00"), "Succeeded");
+        (status.history, status.revision) = (history.map(str::to_owned), Some(*revision));
+        status.snapshot_time = Some(Time(at(snapshot_time)));
+    }
+    db.backups.last_mut().unwrap().status.as_mut().unwrap().oldest_retained_time =
+        Some(Time(at(oldest_kept)));
+    db
+}
+
+#[test]
+fn retention_removes_the_resources_of_its_own_history_only() {
+    let backups = [
+        (None, 1, "11:00:00"),
+        (Some("a"), 1, "12:00:00"),
+        (Some("b"), 2, "13:00:00"),
+        (Some("b"), 3, "14:00:00"),
+    ];
+    assert_eq!(with_backups(&backups, "14:00:00").step("14:02:00"), "1100 1200 1400");
+}
+
+#[test]
+fn a_wrong_clock_removes_no_resource_whose_data_is_kept() {
+    let history = Some("a");
+    let ahead = [
+        (history, 1, "11:00:00"),
+        (history, 2, "23:00:00"),
+        (history, 3, "13:00:00"),
+        (history, 4, "14:00:00"),
+    ];
+    assert_eq!(with_backups(&ahead, "23:00:00").step("14:02:00"), "1200 1300 1400");
+    let behind = [(history, 1, "11:00:00"), (history, 2, "01:00:00"), (history, 3, "13:00:00")];
+    assert_eq!(with_backups(&behind, "11:00:00").step("13:02:00"), "1100 1200 1300");
+    assert_eq!(with_backups(&behind, "23:00:00").step("13:02:00"), "1100 1200 1300");
+}
+
+#[test]
+fn a_suspect_backup_is_not_the_last_good_one() {
+    let mut db = Fixture::new(json!({ "successfulHistoryLimit": 1 }));
+    db.step("11:00:00");
+    db.finish("11:01:00", "Succeeded");
+    for hour in [12, 13] {
+        db.step(&format!("{hour}:00:00"));
+        let status = db.finish(&format!("{hour}:01:00"), "Succeeded");
+        (status.backup_id, status.suspect) = (Some("id".into()), Some("CORRUPT".into()));
+    }
+    assert_eq!([db.step("13:02:00"), db.ready()], ["1100 1300", "False BackupSuspect"]);
+    assert_eq!(db.schedule.status.as_ref().unwrap().last_successful_time, Some(Time(at("11:01:00"))));
+    db.backups.pop();
+    assert_eq!([db.step("13:03:00"), db.ready()], ["1100", "False BackupSuspect"]);
+    db.step("14:00:00");
+    db.finish("14:01:00", "Succeeded");
+    assert_eq!([db.step("14:02:00"), db.ready()], ["1400", "True Scheduled"]);
+}
+
+#[test]
+fn an_adoption_is_not_a_run_of_the_schedule() {
+    let mut db = Fixture::new(json!({ "successfulHistoryLimit": 1 }));
+    db.step("11:00:00");
+    db.finish("11:01:00", "Succeeded");
+    db.step("11:02:00");
+    let before = db.schedule.status.clone();
+    let mut old = KvorumBackup { status: None, ..db.backups[0].clone() };
+    let name = "db-20260601-090000".to_owned();
+    (old.metadata.name, old.metadata.creation_timestamp) = (Some(name.clone()), Some(Time(at("11:10:00"))));
+    old.annotations_mut().insert(crate::backup::adoption::BACKUP_ID.to_owned(), name.clone());
+    db.backups.push(old);
+    assert_eq!((db.step("11:10:00").as_str(), &db.schedule.status), ("1100 0900", &before));
+    let status = db.finish("11:11:00", "Succeeded");
+    (status.backup_id, status.adopted) = (Some(name), true);
+    assert_eq!((db.step("11:12:00").as_str(), &db.schedule.status), ("1100 0900", &before));
+}
+
 #[test]
 fn a_corrected_store_is_tried_at_once() {
     for (phase, expected) in [("Pending", "1035"), ("Running", "1030"), ("Failed", "1030 1035")] {
@@ -156,6 +233,7 @@ fn a_cluster_that_is_starting_raises_no_warning() {
             pods: &[],
             desired_hash: None,
             blocker: db.cluster.blocker(),
+            suspicion: None,
             now: at("10:30:00"),
         });
         assert_eq!(backup.events.iter().any(|event| event.warning), warns, "{expected}");

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumCluster};
 use kvorum_planner::backup::attempt::{self, BackupPlan, ObservedBackup};
-use kvorum_planner::backup::{Cause, ClusterState};
+use kvorum_planner::backup::{Cause, ClusterState, adoption};
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
@@ -20,7 +20,8 @@ impl Reconcile for KvorumBackup {
         let cluster = context.cached_cluster(&namespace, &self.spec.cluster_name);
         let inputs = Inputs::new(context, self, cluster, cached_children(&context.pods, self));
         let plan = inputs.plan(context, self);
-        if self.status.as_ref() == Some(&plan.status) && !plan.create_pod && plan.delete_pods.is_empty() {
+        let writes = plan.create_pod || !plan.delete_pods.is_empty() || plan.record_id.is_some();
+        if self.status.as_ref() == Some(&plan.status) && !writes {
             return Ok(plan.requeue_after);
         }
         match context.get(&namespace, &self.name_any()).await? {
@@ -56,6 +57,9 @@ async fn apply(
         context.record(backup.object_ref(&()), &plan.events).await;
     }
     context.delete::<Pod>(namespace, &plan.delete_pods).await?;
+    if let Some(id) = &plan.record_id {
+        context.annotate(&backup, adoption::BACKUP_ID, id).await?;
+    }
     Ok(plan.requeue_after)
 }
 
@@ -63,6 +67,7 @@ struct Inputs {
     pods: Vec<Pod>,
     desired_pod: Option<Pod>,
     blocker: Option<Cause>,
+    suspicion: Option<String>,
 }
 
 impl Inputs {
@@ -72,10 +77,12 @@ impl Inputs {
         cluster: Option<KvorumCluster>,
         pods: Vec<Pod>,
     ) -> Self {
+        let state = ClusterState::of(&backup.spec.cluster_name, cluster.as_ref());
         Self {
             pods,
-            blocker: ClusterState::of(&backup.spec.cluster_name, cluster.as_ref()).blocker().cloned(),
-            desired_pod: cluster.and_then(|cluster| backup_pod(backup, &cluster, &context.operator.image)),
+            blocker: attempt::blocker(backup, &state).cloned(),
+            suspicion: state.suspicion().map(str::to_owned),
+            desired_pod: backup_pod(backup, cluster.as_ref(), &context.operator.image),
         }
     }
 
@@ -85,6 +92,7 @@ impl Inputs {
             pods: &self.pods,
             desired_hash: self.desired_pod.as_ref().and_then(spec_hash),
             blocker: self.blocker.as_ref(),
+            suspicion: self.suspicion.as_deref(),
             now: context.operator.server.clock.now(),
         })
     }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{Resource, ResourceExt};
-use kvorum_api::{BackupPhase, KvorumBackup, KvorumBackupSchedule};
+use kvorum_api::{KvorumBackup, KvorumBackupSchedule};
 use kvorum_core::transfer::ArchiveStatus;
 use kvorum_planner::backup::archive::ARCHIVING;
+use kvorum_planner::backup::unrelated::unacknowledged;
 use parking_lot::Mutex;
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 
@@ -25,6 +26,7 @@ pub(in crate::controller) struct BackupMetrics {
     conditions: IntGaugeVec,
     archive_lag: IntGaugeVec,
     window_start: IntGaugeVec,
+    unacknowledged_histories: IntGaugeVec,
 }
 
 /// What one resource contributes.
@@ -37,6 +39,7 @@ struct Sample {
     conditions: Vec<Condition>,
     lag_seconds: Option<i64>,
     window_start: Option<Time>,
+    unacknowledged_histories: Option<i64>,
 }
 
 impl BackupMetrics {
@@ -65,6 +68,11 @@ impl BackupMetrics {
                 "Start of the recoverable window",
                 labels,
             )?,
+            unacknowledged_histories: gauges(
+                "kvorum_backup_unacknowledged_histories",
+                "Unrelated histories in the store that spec.acknowledgedHistories lacks",
+                labels,
+            )?,
         };
         registry.register(Box::new(metrics.failures.clone()))?;
         for gauge in metrics.gauges() {
@@ -73,16 +81,21 @@ impl BackupMetrics {
         Ok(metrics)
     }
 
-    fn gauges(&self) -> [&IntGaugeVec; 4] {
-        [&self.last_success, &self.conditions, &self.archive_lag, &self.window_start]
+    fn gauges(&self) -> [&IntGaugeVec; 5] {
+        [
+            &self.last_success,
+            &self.conditions,
+            &self.archive_lag,
+            &self.window_start,
+            &self.unacknowledged_histories,
+        ]
     }
 
     pub(super) fn observe_backup(&self, backup: &KvorumBackup) {
-        let succeeded = backup.status.as_ref().filter(|status| status.phase == Some(BackupPhase::Succeeded));
         let sample = Sample {
             cluster: backup.spec.cluster_name.clone(),
             schedule: backup.spec.schedule_name.clone().unwrap_or_default(),
-            last_success: succeeded.and_then(|status| status.completion_time.clone()),
+            last_success: backup.status.as_ref().and_then(|status| status.success_time().cloned()),
             ..Sample::default()
         };
         self.insert(backup, sample);
@@ -107,6 +120,9 @@ impl BackupMetrics {
             conditions: status.conditions,
             lag_seconds: end.map(|end| now.duration_since(end).as_secs().max(0)),
             window_start: status.recoverable_window.map(|window| window.first_time),
+            unacknowledged_histories: status
+                .unrelated_histories
+                .map(|report| unacknowledged(&report, &schedule.spec.acknowledged_histories).count),
         };
         self.insert(schedule, sample);
     }
@@ -145,6 +161,9 @@ impl BackupMetrics {
             }
             if let Some(lag) = sample.lag_seconds {
                 self.archive_lag.with_label_values(&labels).set(lag);
+            }
+            if let Some(count) = sample.unacknowledged_histories {
+                self.unacknowledged_histories.with_label_values(&labels).set(count);
             }
             if let Some(start) = &sample.window_start {
                 self.window_start.with_label_values(&labels).set(start.0.as_second());

@@ -9,6 +9,7 @@ mod metrics;
 mod objects;
 mod schedule;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,12 +23,14 @@ use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Controller, WatchStreamExt, watcher};
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumBackupSchedule};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::metrics::BackupMetrics;
 use self::objects::Namespaced;
 use super::{Context, GuardedCluster};
 use crate::build::helper::HELPER_LABEL;
+use crate::platform::kubernetes::SecretCache;
 use crate::platform::{Event, PlatformError, kubernetes};
 use crate::reconcile::chain;
 
@@ -46,6 +49,8 @@ struct BackupContext {
     clusters: Store<GuardedCluster>,
     backups: Cache<KvorumBackup>,
     pods: Cache<Pod>,
+    /// Keeps a Secret cache open for each schedule with an archiver, by namespace and name.
+    secrets: Mutex<HashMap<(String, String), Arc<SecretCache>>>,
 }
 
 /// Runs both controllers for one namespace, or for all, until `stop`.
@@ -63,9 +68,17 @@ pub(super) async fn run(
         watch::<KvorumBackupSchedule>(&operator, namespace, None, wake.clone());
     let (backups, backup_events) = watch::<KvorumBackup>(&operator, namespace, None, wake.clone());
     let (pods, pod_events) = watch::<Pod>(&operator, namespace, Some(HELPER_LABEL.to_owned()), wake);
-    let context = Arc::new(BackupContext { operator, clusters, backups: backups.clone(), pods });
+    let rotated = secret_readers(&operator, namespace, schedules.clone());
+    let context = Arc::new(BackupContext {
+        operator,
+        clusters,
+        backups: backups.clone(),
+        pods,
+        secrets: Mutex::default(),
+    });
     let backups = Controller::for_stream(backup_events, backups).owns_stream(pod_events);
-    let schedules = Controller::for_stream(schedule_events, schedules).reconcile_on(woken);
+    let schedules =
+        Controller::for_stream(schedule_events, schedules).reconcile_on(woken).reconcile_on(rotated);
     tokio::join!(drive(backups, &context, &stop), drive(schedules, &context, &stop));
 }
 
@@ -106,6 +119,21 @@ fn watch<K: Namespaced>(
     (cache, events)
 }
 
+/// Yields the schedules of a cluster whenever a Secret changes that the cluster or its archivers use.
+fn secret_readers(
+    operator: &Context,
+    namespace: Option<&str>,
+    schedules: Cache<KvorumBackupSchedule>,
+) -> impl Stream<Item = ScheduleRef> + Send + use<> {
+    operator.server.secret_changes(namespace).flat_map(move |(namespace, cluster)| {
+        let readers = schedules.state_filter(|schedule| {
+            schedule.meta().namespace.as_ref() == Some(&namespace)
+                && schedule.0.as_ref().is_ok_and(|schedule| schedule.spec.cluster_name == cluster)
+        });
+        futures::stream::iter(readers).map(|schedule| ScheduleRef::from_obj(&schedule))
+    })
+}
+
 trait Reconcile: Namespaced {
     /// Returns the delay until the next reconcile.
     fn reconcile(
@@ -128,11 +156,11 @@ async fn drive<K: Reconcile>(
         match result {
             Ok(_) => {}
             Err(Error::ObjectNotFound(gone)) => {
-                context.metrics().forget(
-                    &K::kind(&()),
-                    gone.namespace.as_deref().unwrap_or_default(),
-                    &gone.name,
-                );
+                let (kind, namespace) = (K::kind(&()), gone.namespace.unwrap_or_default());
+                context.metrics().forget(&kind, &namespace, &gone.name);
+                if kind == KvorumBackupSchedule::kind(&()) {
+                    context.secrets.lock().remove(&(namespace, gone.name));
+                }
             }
             Err(Error::ReconcilerFailed(error, object)) => {
                 tracing::warn!(%object, error = chain(&error), "reconcile failed")

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolumeClaim, Pod, Secret};
-use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
@@ -12,6 +12,7 @@ use kvorum_api::KvorumCluster;
 use kvorum_planner::backup::Cause;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::{BackupContext, Cache};
 use crate::build::FIELD_MANAGER;
@@ -179,6 +180,17 @@ impl BackupContext {
         self.operator.tenure.require(format!("update the status of {name}"))?;
         let written = self.api::<K>(&namespace).replace_status(&name, &post_params(), object).await;
         written.map(drop).map_err(|error| failed::<K>("update the status of", &name, error))
+    }
+
+    /// Fails if the object has been replaced by another with the same name.
+    pub(super) async fn annotate<K: Namespaced>(&self, object: &K, key: &str, value: &str) -> Result<()> {
+        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        self.operator.tenure.require(format!("annotate {name}"))?;
+        let patch =
+            Patch::Merge(json!({ "metadata": { "uid": object.uid(), "annotations": { key: value } } }));
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let patched = self.api::<K>(&namespace).patch(&name, &params, &patch).await;
+        patched.map(drop).map_err(|error| failed::<K>("annotate", &name, error))
     }
 
     /// Logs and records events. A failure to record one does not fail the reconcile.

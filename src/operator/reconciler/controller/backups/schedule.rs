@@ -11,13 +11,14 @@ use kvorum_client::{Client, Timeouts};
 use kvorum_core::transfer::{ArchiveStatus, STATUS_PATH};
 use kvorum_planner::backup::ClusterState;
 use kvorum_planner::backup::archive::{ObservedArchiver, current_pod};
-use kvorum_planner::backup::pod::{PodState, pod_state};
+use kvorum_planner::backup::pod::{PodState, SECRETS_HASH, pod_state};
 use kvorum_planner::backup::schedule::{self, ObservedSchedule, SCHEDULE_LABEL};
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
-use crate::build::backup::archiver_pod;
+use crate::build::archiver::{archiver_pod, avoid_lost};
 use crate::build::helper::STATUS_PORT;
+use crate::build::secrets_hash::{secret_uses, secrets_hash};
 use crate::platform::PlatformError;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -63,8 +64,10 @@ async fn apply(
     if let Some(backup) = &plan.create_backup {
         observed.rejection = context.create(backup, "BackupRejected").await?;
     }
-    if let Some(pod) = inputs.desired_pod.as_ref().filter(|_| plan.create_archiver) {
-        observed.archiver.rejection = context.create_pod(pod).await?;
+    if let Some(mut pod) = inputs.desired_pod.clone().filter(|_| plan.create_archiver) {
+        pod.annotations_mut().extend(inputs.secrets_hash.clone().map(|hash| (SECRETS_HASH.to_owned(), hash)));
+        avoid_lost(&mut pod, &plan.lost_archivers);
+        observed.archiver.rejection = context.create_pod(&pod).await?;
     }
     // A rejection changes the status, and keeps the objects that would have been replaced.
     let plan = schedule::plan(&observed);
@@ -83,6 +86,7 @@ struct Inputs {
     backups: Vec<KvorumBackup>,
     pods: Vec<Pod>,
     desired_pod: Option<Pod>,
+    secrets_hash: Option<String>,
     archive: Option<ArchiveStatus>,
     now: Timestamp,
 }
@@ -97,10 +101,13 @@ impl Inputs {
     ) -> Self {
         let archive = fetch_archive_status(&pods).await;
         let now = context.operator.server.clock.now();
+        let desired_pod = cluster
+            .as_ref()
+            .and_then(|cluster| archiver_pod(schedule, cluster, &context.operator.image, now));
         Self {
             cluster: ClusterState::of(&schedule.spec.cluster_name, cluster.as_ref()),
-            desired_pod: cluster
-                .and_then(|cluster| archiver_pod(schedule, &cluster, &context.operator.image, now)),
+            secrets_hash: read_secrets_hash(context, schedule, desired_pod.as_ref()).await,
+            desired_pod,
             backups,
             pods,
             archive,
@@ -112,6 +119,7 @@ impl Inputs {
         let archiver = ObservedArchiver {
             pods: &self.pods,
             desired_hash: self.desired_pod.as_ref().and_then(spec_hash),
+            secrets_hash: self.secrets_hash.as_deref(),
             status: self.archive.as_ref(),
             rejection: None,
         };
@@ -124,6 +132,34 @@ impl Inputs {
             now: self.now,
         }
     }
+}
+
+/// Returns `None` if a required Secret is missing or cannot be read. The reads are cached.
+async fn read_secrets_hash(
+    context: &BackupContext,
+    schedule: &KvorumBackupSchedule,
+    archiver: Option<&Pod>,
+) -> Option<String> {
+    let (namespace, name) = (schedule.namespace()?, schedule.name_any());
+    let uses = archiver.map(secret_uses).unwrap_or_default();
+    if uses.is_empty() {
+        context.secrets.lock().remove(&(namespace, name));
+        return None;
+    }
+    let cache = context.operator.server.secret_cache(&namespace);
+    context.secrets.lock().insert((namespace.clone(), name), cache.clone());
+    let mut secrets = Vec::new();
+    for used in uses {
+        let read = cache.get(&schedule.spec.cluster_name, used.name).await;
+        match read.inspect_err(
+            |error| tracing::warn!(namespace, secret = used.name, %error, "failed to read Secret"),
+        ) {
+            Ok(Some(secret)) => secrets.push((used, secret)),
+            Ok(None) if used.is_optional => {}
+            _ => return None,
+        }
+    }
+    Some(secrets_hash(&secrets))
 }
 
 /// Returns `None` if no archiver responds, which the `Archiving` condition reports.

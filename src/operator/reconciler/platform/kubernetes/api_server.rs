@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use super::ServerClock;
 use super::cache::{Cache, Freshness, Scope};
 use super::node_cache::NodeCache;
-use super::secret_cache::SecretCaches;
+use super::secret_cache::{SecretCache, SecretCaches};
 use super::watch::watch;
 use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 
@@ -107,6 +107,11 @@ impl ApiServer {
         namespace: Option<&str>,
     ) -> impl Stream<Item = (String, String)> + Send + use<> {
         self.secrets.changes(namespace.map(str::to_owned))
+    }
+
+    /// Returns the Secret cache of a namespace. Its watch runs for as long as anything holds it.
+    pub(crate) fn secret_cache(&self, namespace: &str) -> Arc<SecretCache> {
+        self.secrets.open(self.client(), namespace)
     }
 
     pub fn client(&self) -> Client {

@@ -8,7 +8,7 @@ use kvorum_api::ConditionReason::{ImportFailed, ImportPending, SourceInvalid, So
 use kvorum_api::{
     BackupPhase, HelperPodSettings, ImportFailure, KvorumBackup, KvorumBackupSchedule, RestoreBootstrap,
 };
-use kvorum_core::transfer::FailureReason;
+use kvorum_core::transfer::{FailureReason, Outcome};
 
 use super::api_server::post_params;
 use super::{Found, Kubernetes, failed};
@@ -146,7 +146,15 @@ fn api_failure(error: PlatformError) -> ImportFailure {
 }
 
 fn job(pod: &Pod) -> Job {
-    let state = match pod_state(pod) {
+    let state = pod_state(pod);
+    let restored = match &state {
+        PodState::Succeeded(result) => match serde_json::from_str(result) {
+            Ok(Outcome::Succeeded(result)) => Some(result),
+            _ => None,
+        },
+        _ => None,
+    };
+    let state = match state {
         _ if pod.metadata.deletion_timestamp.is_some() => JobState::Stopping,
         PodState::Starting => JobState::Starting,
         PodState::Stuck(cause) => JobState::Stuck(pod_failure(cause)),
@@ -164,6 +172,7 @@ fn job(pod: &Pod) -> Job {
         state,
         since: finished.or_else(|| pod.creation_timestamp()).map(|time| time.0).unwrap_or_default(),
         address: ip.map(|ip| SocketAddr::new(ip, STATUS_PORT).to_string()),
+        restored,
     }
 }
 

@@ -40,6 +40,7 @@ pub use self::api_server::{ApiServer, Object};
 use self::cache::{Freshness, Scope};
 pub(crate) use self::publish::kube_event;
 use self::refusals::Refusals;
+pub(crate) use self::secret_cache::SecretCache;
 pub use self::server_clock::ServerClock;
 pub(crate) use self::watch::watch;
 use super::{Platform, PlatformError, Report, Secret, SecretData};

@@ -101,7 +101,7 @@ async fn evict_changed(
 }
 
 /// The cached Secrets of one namespace.
-pub(super) struct SecretCache {
+pub(crate) struct SecretCache {
     api: Api<Secret>,
     entries: Arc<Mutex<Entries>>,
     _watch: AbortOnDropHandle<()>,
@@ -109,7 +109,7 @@ pub(super) struct SecretCache {
 
 impl SecretCache {
     /// Returns a Secret, and subscribes `cluster` to its next change.
-    pub(super) async fn get(&self, cluster: &str, name: &str) -> kube::Result<Option<Secret>> {
+    pub(crate) async fn get(&self, cluster: &str, name: &str) -> kube::Result<Option<Secret>> {
         let slot = self.entries.lock().slot(cluster, name, Instant::now());
         slot.get_or_try_init(|| self.api.get_opt(name)).await.cloned()
     }

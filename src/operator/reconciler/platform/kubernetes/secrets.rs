@@ -20,7 +20,7 @@ const SECRET_VERSION: &str = "kvorum.dev/secret-version";
 
 impl Kubernetes {
     fn secret_cache(&self) -> &SecretCache {
-        self.secrets.get_or_init(|| self.server.secrets.open(self.server.client(), &self.namespace))
+        self.secrets.get_or_init(|| self.server.secret_cache(&self.namespace))
     }
 
     pub(super) async fn secret_object(&self, name: &str) -> Result<Option<core::Secret>, PlatformError> {

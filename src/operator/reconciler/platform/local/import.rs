@@ -53,7 +53,11 @@ impl Local {
             _ => read_result(name, &home),
         };
         let since = finished.unwrap_or(record.created);
-        Ok(Some(Job { key: record.key, state, since, address: record.address }))
+        let restored = match folder::read(&home.join(RESULT_FILE)) {
+            Ok(Some(Outcome::Succeeded(result))) => Some(result),
+            _ => None,
+        };
+        Ok(Some(Job { key: record.key, state, since, address: record.address, restored }))
     }
 
     pub(super) fn start_job(&self, request: &JobRequest, observed: &Observed) -> Result<(), ImportFailure> {

@@ -1,0 +1,134 @@
+//! Warns about histories in a schedule's store that its cluster does not continue.
+//!
+//! They usually mean that a lost cluster was recreated empty, or that two clusters share a prefix. Each backup and the
+//! archiver report them. The warning lasts until `spec.acknowledgedHistories` has every ID, or the data is deleted.
+
+use std::cmp::Reverse;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kvorum_api::ConditionStatus::{False, True, Unknown};
+use kvorum_api::{KvorumBackupSchedule, KvorumBackupStatus, StoredHistory, UnrelatedHistories};
+use kvorum_core::transfer;
+
+use super::schedule::SchedulePlan;
+use super::{Cause, condition, whole_seconds};
+
+pub const HISTORIES_KNOWN: &str = "HistoriesKnown";
+
+/// The reason of an unknown condition before the first backup.
+pub const NOT_CHECKED: &str = "NotChecked";
+
+/// The archiver lists the store only now and then. For this long, a backup may know more than it does.
+const ARCHIVER_REPORT_AGE_MAX: SignedDuration = SignedDuration::from_mins(10);
+
+/// The unrelated histories that the user has not acknowledged.
+pub struct Unacknowledged<'a> {
+    pub ids: Vec<&'a str>,
+    /// Also counts those that are too old to be listed.
+    pub count: i64,
+}
+
+pub fn unacknowledged<'a>(report: &'a UnrelatedHistories, acknowledged: &[String]) -> Unacknowledged<'a> {
+    let listed = || report.newest.iter().map(|history| &history.id);
+    let ids: Vec<_> = listed().filter(|id| !acknowledged.contains(id)).map(String::as_str).collect();
+    // An acknowledged ID that is not listed stands for an older history. A new history is always listed.
+    let older = acknowledged.iter().filter(|id| !listed().any(|listed| listed == *id)).count();
+    let omitted = (report.count - to_i64(report.newest.len() + older)).max(0);
+    Unacknowledged { count: to_i64(ids.len()) + omitted, ids }
+}
+
+/// Converts a report of `kvorumctl`.
+pub(super) fn to_status(report: &transfer::UnrelatedHistories, now: Timestamp) -> UnrelatedHistories {
+    let convert = |history: &transfer::HistorySummary| StoredHistory {
+        id: history.id.clone(),
+        revision: history.revision,
+        time: Time(whole_seconds(history.time)),
+        snapshot_bytes: to_i64(history.snapshot_bytes),
+    };
+    let newest = report.listed.iter().map(convert).collect();
+    UnrelatedHistories { count: to_i64(report.count), newest, update_time: Time(now) }
+}
+
+/// `backup` is the newest one that succeeded in the schedule's current store.
+pub(super) fn plan(
+    schedule: &KvorumBackupSchedule,
+    backup: Option<&KvorumBackupStatus>,
+    archiver: Option<&transfer::UnrelatedHistories>,
+    plan: &mut SchedulePlan,
+    now: Timestamp,
+) {
+    let saved = backup.and_then(|backup| backup.unrelated_histories.as_ref());
+    let published = &mut plan.status.unrelated_histories;
+    let current = match archiver {
+        Some(archiver) => Some(merge(to_status(archiver, now), saved, now)),
+        None => saved
+            .filter(|saved| published.as_ref().is_none_or(|old| saved.update_time >= old.update_time))
+            .cloned(),
+    };
+    if let Some(current) = current
+        && published.as_ref().is_none_or(|old| (old.count, &old.newest) != (current.count, &current.newest))
+    {
+        *published = Some(current);
+    }
+    let is_unreported = backup.is_some() && saved.is_none() && archiver.is_none();
+    let open = published
+        .as_ref()
+        .map(|report| (report.count, unacknowledged(report, &schedule.spec.acknowledged_histories)));
+    let (result, cause) = match open {
+        Some((_, open)) if open.count > 0 => (False, warning(&open)),
+        _ if is_unreported => {
+            let message = "The last backup did not check the store for unrelated histories; it needs Kvorum 0.3 and \
+                 permission to list the store";
+            (Unknown, Cause::new("NotReported", message))
+        }
+        None => {
+            (Unknown, Cause::new(NOT_CHECKED, "The first backup checks the store for unrelated histories"))
+        }
+        Some((0, _)) => (True, Cause::new("NoUnrelatedHistory", "The store has no unrelated history")),
+        Some(_) => {
+            (True, Cause::new("Acknowledged", "Every unrelated history is in spec.acknowledgedHistories"))
+        }
+    };
+    // Another history changes only the message, and needs its own Warning.
+    let previous = condition::find(&plan.status.conditions, HISTORIES_KNOWN);
+    if result == False && previous.is_some_and(|previous| previous.message != cause.message) {
+        plan.events.push(cause.event(true));
+    }
+    plan.report(HISTORIES_KNOWN, result, &cause, now);
+}
+
+/// Adds the histories that only a recent backup has seen.
+fn merge(
+    mut report: UnrelatedHistories,
+    saved: Option<&UnrelatedHistories>,
+    now: Timestamp,
+) -> UnrelatedHistories {
+    let is_recent =
+        |saved: &&UnrelatedHistories| now.duration_since(saved.update_time.0) < ARCHIVER_REPORT_AGE_MAX;
+    let Some(saved) = saved.filter(is_recent) else { return report };
+    for history in &saved.newest {
+        if report.newest.iter().all(|known| known.id != history.id) {
+            report.newest.push(history.clone());
+        }
+    }
+    report.newest.sort_by_key(|history| Reverse(history.time.0));
+    report.count = report.count.max(saved.count).max(to_i64(report.newest.len()));
+    report
+}
+
+fn warning(open: &Unacknowledged) -> Cause {
+    let mut names: Vec<_> = open.ids.iter().map(|id| format!("{id:?}")).collect();
+    let omitted = open.count - to_i64(names.len());
+    names.extend((omitted > 0).then(|| format!("{omitted} older (see `kvorumctl backup list`)")));
+    let message = format!(
+        "The store has histories that this cluster does not continue: {}. If the cluster was recreated empty, \
+         restore its data. If you expect them, add their IDs to spec.acknowledgedHistories",
+        names.join(", ")
+    );
+    Cause::new("UnrelatedHistory", message)
+}
+
+fn to_i64(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
