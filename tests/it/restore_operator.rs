@@ -88,11 +88,10 @@ fn a_corrected_source_is_restored_once_with_tls_and_auth() {
         enable_auth(&etcd).await;
         let store = bench.ground().folder;
         let directory = store.display();
-        for save in
-            [format!("backup save --store=file://{directory}"), format!("snapshot save {directory}/cut.db")]
-        {
-            ctl(&etcd.client_url, &format!("--user=root:old {save}")).await.unwrap();
-        }
+        let save = format!("--user=root:old backup save --store=file://{directory} -w json");
+        let result: Value = serde_json::from_str(&ctl(&etcd.client_url, &save).await.unwrap()).unwrap();
+        let saved = &result["backup"];
+        ctl(&etcd.client_url, &format!("--user=root:old snapshot save {directory}/cut.db")).await.unwrap();
         fs::File::options().write(true).open(store.join("cut.db")).unwrap().set_len(10_000).unwrap();
 
         let spec = |more: &str| {
@@ -106,9 +105,14 @@ fn a_corrected_source_is_restored_once_with_tls_and_auth() {
         wait_incomplete(&local, SourceCorrupt).await;
         local.write(&spec("toRevision: 99"));
         wait_incomplete(&local, TargetNotRecoverable).await;
-        local.write(&spec(""));
+        local.write(&spec("history: '0000000000000000'"));
+        wait_incomplete(&local, SourceNotFound).await;
+        local.write(&spec(&format!("history: {}", saved["history"])));
         let status = local.ready().await;
-        assert_eq!(status.restore.unwrap().revision, Some(2));
+        let reached = status.restore.unwrap();
+        assert_eq!((reached.revision, reached.history.as_deref()), (Some(2), saved["history"].as_str()));
+        let time: jiff::Timestamp = saved["time"].as_str().unwrap().parse().unwrap();
+        assert_eq!(reached.time.unwrap().0.as_second(), time.as_second());
 
         let password = fs::read_to_string(local.folder.join("secrets/db-root/password")).unwrap();
         let tls = local.folder.join("secrets/db-client-tls").display().to_string();

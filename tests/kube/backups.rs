@@ -14,15 +14,15 @@ use crate::cluster::Cluster;
 use crate::object_store::ObjectStore;
 use crate::scenes::{STEP, condition, endpoint, text};
 
-const BACKUP: &str = "KvorumBackup";
-const SCHEDULE: &str = "KvorumBackupSchedule";
-const SECURE: &str = "{replicas: 1, tls: {}, auth: {}}";
+pub(crate) const BACKUP: &str = "KvorumBackup";
+pub(crate) const SCHEDULE: &str = "KvorumBackupSchedule";
+pub(crate) const SECURE: &str = "{replicas: 1, tls: {}, auth: {}}";
 
 /// A backup or a schedule.
-struct Resource {
+pub(crate) struct Resource {
     bench: &'static Bench,
     plural: String,
-    name: &'static str,
+    name: String,
 }
 
 fn manifest(kind: &str, name: &str, spec: Value) -> String {
@@ -31,28 +31,33 @@ fn manifest(kind: &str, name: &str, spec: Value) -> String {
 }
 
 impl Resource {
-    fn create(bench: &'static Bench, kind: &str, name: &'static str, spec: Value) -> Result<Self> {
+    pub(crate) fn create(bench: &'static Bench, kind: &str, name: &'static str, spec: Value) -> Result<Self> {
         bench.apply(&manifest(kind, name, spec))?;
-        Ok(Self { bench, plural: kind.to_lowercase() + "s", name })
+        Ok(Self::named(bench, kind, name))
     }
 
-    fn get(&self) -> Result<Value> {
-        self.bench.api.get(&self.plural, self.name)
+    /// Refers to a resource that exists already.
+    pub(crate) fn named(bench: &'static Bench, kind: &str, name: &str) -> Self {
+        Self { bench, plural: kind.to_lowercase() + "s", name: name.to_owned() }
     }
 
-    fn patch(&self, spec: &str) -> Result<()> {
+    pub(crate) fn get(&self) -> Result<Value> {
+        self.bench.api.get(&self.plural, &self.name)
+    }
+
+    pub(crate) fn patch(&self, spec: &str) -> Result<()> {
         let patch = format!("--patch=spec: {spec}");
-        self.bench.kubectl(&["patch", &self.plural, self.name, "--type=merge", &patch]).map(drop)
+        self.bench.kubectl(&["patch", &self.plural, &self.name, "--type=merge", &patch]).map(drop)
     }
 
     /// Waits for a condition's reason, and returns the status.
-    fn wait(&self, kind: &str, reason: &str) -> Result<Value> {
+    pub(crate) fn wait(&self, kind: &str, reason: &str) -> Result<Value> {
         self.wait_until(&format!("{kind} is {reason}"), |resource| {
             condition(resource, kind)["reason"] == reason
         })
     }
 
-    fn wait_until(&self, what: &str, check: impl Fn(&Value) -> bool) -> Result<Value> {
+    pub(crate) fn wait_until(&self, what: &str, check: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut resource = Value::Null;
         self.bench.wait(&format!("{}: {what}", self.name), STEP * 2, || {
             resource = self.get()?;
@@ -62,15 +67,15 @@ impl Resource {
         Ok(resource["status"].take())
     }
 
-    fn delete(self) -> Result<()> {
+    pub(crate) fn delete(self) -> Result<()> {
         self.bench
-            .kubectl(&["delete", &self.plural, self.name, "--cascade=foreground", "--timeout=90s"])
+            .kubectl(&["delete", &self.plural, &self.name, "--cascade=foreground", "--timeout=90s"])
             .map(drop)
     }
 }
 
 /// Writes a key as root over TLS, and returns the revision.
-fn put(db: &Cluster) -> Result<i64> {
+pub(crate) fn put(db: &Cluster) -> Result<i64> {
     let secret = |suffix: &str, key: &str| -> Result<String> {
         let secret = db.bench.api.get("secrets", &format!("{}-{suffix}", db.name))?;
         Ok(String::from_utf8(BASE64_STANDARD.decode(text(&secret["data"][key]))?)?)
@@ -88,7 +93,7 @@ fn put(db: &Cluster) -> Result<i64> {
 }
 
 /// Waits until the operator exports a value of at least `minimum` for the cluster.
-fn wait_metric(db: &Cluster, metric: &str, minimum: f64) -> Result<()> {
+pub(crate) fn wait_metric(db: &Cluster, metric: &str, minimum: f64) -> Result<()> {
     db.bench.wait(&format!("{metric} >= {minimum}"), STEP, || {
         let get = [&["get", "pods", "--output=jsonpath={.items[0].status.podIP}"], &OF_OPERATOR[..]].concat();
         let client =
@@ -102,7 +107,7 @@ fn wait_metric(db: &Cluster, metric: &str, minimum: f64) -> Result<()> {
     })
 }
 
-fn stored_names(store: &ObjectStore, prefix: &str) -> Result<Vec<Value>> {
+pub(crate) fn stored_names(store: &ObjectStore, prefix: &str) -> Result<Vec<Value>> {
     let listing = Handle::current().block_on(store.list(prefix))?;
     let backups = listing["backups"].as_array().context("the listing has no backups")?;
     Ok(backups
@@ -112,7 +117,7 @@ fn stored_names(store: &ObjectStore, prefix: &str) -> Result<Vec<Value>> {
         .collect())
 }
 
-fn wait_for_no_helpers(db: &Cluster) -> Result<()> {
+pub(crate) fn wait_for_no_helpers(db: &Cluster) -> Result<()> {
     let selector = format!("kvorum.dev/helper-for={}", db.name);
     db.bench.wait("no helper Pod is left", STEP, || Ok(db.bench.api.list("pods", &selector)?.is_empty()))
 }
@@ -264,6 +269,8 @@ pub(crate) fn validation(bench: &'static Bench) -> Result<()> {
     for (field, value, message) in [
         ("schedule", "0 0 2 * * *", "must have five fields"),
         ("schedule", "TZ=UTC 2 * * *", "must have five fields"),
+        ("acknowledgedHistories", "[abc]", "spec.acknowledgedHistories[0]"),
+        ("store", "{url: 's3://b', credentialsSecret: s, timeoutSeconds: 0}", "spec.store.timeoutSeconds"),
         ("retention", "{}", "spec.retention is empty"),
         ("retention", "{keepLast: 0}", "spec.retention.keepLast"),
         ("retention", "{maxAge: 1w}", "maxAge is 1w"),
@@ -285,6 +292,11 @@ pub(crate) fn validation(bench: &'static Bench) -> Result<()> {
         spec[field] = serde_yaml::from_str(value)?;
         let refusal = bench.refusal(&manifest(SCHEDULE, "invalid", spec))?;
         ensure!(refusal.contains(message), "{field}: {value}: {refusal}");
+    }
+    for alias in ["@midnight", "@annually"] {
+        let mut spec = valid.clone();
+        spec["schedule"] = json!(alias);
+        bench.apply_dry(&manifest(SCHEDULE, "alias", spec))?;
     }
     let backup = Resource::create(bench, BACKUP, "immutable", valid)?;
     for (patch, message) in [

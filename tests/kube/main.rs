@@ -6,6 +6,7 @@
 #![expect(clippy::disallowed_methods, reason = "scenarios block their own threads while they wait")]
 
 mod api;
+mod archiver;
 mod audit;
 mod auth;
 mod backups;
@@ -15,6 +16,7 @@ mod catalog;
 #[path = "../common/clocks.rs"]
 mod clocks;
 mod cluster;
+mod disasters;
 mod external;
 mod failures;
 mod figures;

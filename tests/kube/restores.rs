@@ -208,7 +208,12 @@ pub(crate) fn migration(bench: &'static Bench) -> Result<()> {
     cluster.delete()
 }
 
-fn restore(bench: &'static Bench, name: &'static str, replicas: u32, restore: Value) -> Result<Cluster> {
+pub(crate) fn restore(
+    bench: &'static Bench,
+    name: &'static str,
+    replicas: u32,
+    restore: Value,
+) -> Result<Cluster> {
     Cluster::create(
         bench,
         name,
@@ -220,7 +225,7 @@ fn resource(kind: &str, name: &str, spec: Value) -> Value {
     json!({ "apiVersion": "kvorum.dev/v1alpha1", "kind": kind, "metadata": { "name": name }, "spec": spec })
 }
 
-fn ensure_value(cluster: &Cluster, expected: &str) -> Result<()> {
+pub(crate) fn ensure_value(cluster: &Cluster, expected: &str) -> Result<()> {
     let value = cluster.etcdctl(&["get", "key", "--print-value-only"])?;
     ensure!(value.trim() == expected, "{} has {value:?}, expected {expected:?}", cluster.name);
     Ok(())
@@ -233,6 +238,6 @@ fn wait_for_no_helpers(cluster: &Cluster) -> Result<()> {
         .wait("the transfer Pods are gone", STEP, || Ok(cluster.bench.api.list("pods", &label)?.is_empty()))
 }
 
-fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     block_in_place(|| Handle::current().block_on(future))
 }
