@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Compares `kvorumctl backup` with etcdctl and etcdutl, and measures how many seconds of writes the archive loses.
+# Compares `kvorumctl backup` with etcdctl and etcdutl, and measures how many seconds of writes the archive loses
+# and how long commands take with 30 days of segments.
 #
 #   [MEGABYTES=1000] [ROUNDS=3] backup.sh DIRECTORY
 #
@@ -110,6 +111,29 @@ measure_loss() {
   rm -r "$work"/{store,archived}
 }
 
+# Puts 518,400 older segments, one for every 5 s, before a real archive. They are empty, because no command reads them.
+measure_long_archive() {
+  local first=1000001 chain
+  start "$programs/kvorum" short
+  "$ctl" snapshot save "$work/short.db" &>/dev/null
+  kill_jobs
+  "$ctl" snapshot restore "$work/short.db" "${identity[@]}" "--data-dir=$work/long" \
+    --bump-revision=$first --mark-compacted &>/dev/null
+  start "$programs/kvorum" long
+  "${backup[@]}" archive --schedule=bench &>"$work/archive.log" &
+  wait_for RECOVERABLE "${backup[@]}" list
+  kill_jobs
+  chain=$(echo "$work"/store/archive/*)
+  awk -v last=$first -v now="$(date +%s)" 'BEGIN {
+    for (age = 0; age < 518400; age++) printf "%019d-%019d-%d000000.zst\n", last - age - 1, last - age, now - 60 - 5 * age
+  }' | (cd "$chain" && xargs touch)
+  measure 'list' "${backup[@]}" list
+  measure 'prune --dry-run' "${backup[@]}" prune --schedule=bench --keep-within=720h --dry-run
+  start_standby
+  measure 'restore' "${backup[@]}" restore
+  kill_jobs
+}
+
 for program in "$programs/kvorum" "$ctl" "$tools"/etcd{,ctl,utl}; do
   [[ -x $program ]] || fail "$program is missing; run make build tools"
 done
@@ -133,3 +157,5 @@ for ((round = 1; round <= rounds; round++)); do
   # The rounds end at evenly spaced points of the 5 s flush interval.
   measure_loss $((6000 + 5000 * round / rounds))
 done
+echo '30 days of segments'
+measure_long_archive
