@@ -4,6 +4,7 @@ use std::io::{BufRead, Read};
 use std::path::Path;
 
 use kvorum_core::types::Revision;
+use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::segments::Segments;
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
@@ -79,10 +80,11 @@ pub fn summarize(path: &Path, checksum: Checksum, progress: Progress<'_>) -> Res
 }
 
 /// Runs [`scan`] with the checks that an import applies to each record. It does not verify the checksum.
+/// `visit` also gets the decoded record without its value.
 #[doc(hidden)]
 pub fn validate(
     path: &Path,
-    visit: impl FnMut(StoredRecord<'_>),
+    visit: impl FnMut(StoredRecord<'_>, &KeyValue),
     progress: Progress<'_>,
 ) -> Result<Summary, FileError> {
     read_file(path, Checksum::Ignore, progress, |source, progress| validate_records(source, visit, progress))

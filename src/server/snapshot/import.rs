@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LeaseId, Revision};
 use kvorum_proto::mvccpb::KeyValue;
@@ -102,17 +102,17 @@ pub(crate) fn scan_records(
 /// Runs [`scan_records`] and validates each record as an import does. It keeps the keys in memory, but no values.
 pub(crate) fn validate_records(
     source: &dyn Source,
-    mut visit: impl FnMut(StoredRecord<'_>),
+    mut visit: impl FnMut(StoredRecord<'_>, &KeyValue),
     progress: Progress<'_>,
 ) -> Result<Summary, Error> {
     let compacted = Revision(read_compacted(source, &|_, _| {})?);
     let mut image = ImageBuilder::new(compacted).map_err(Error::Damaged)?;
     let validate = |record: StoredRecord<'_>| {
-        visit(record);
         let mut pair = KeyValue::decode(record.body).map_err(|error| {
             Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
         })?;
-        pair.value.clear();
+        pair.value = Bytes::new();
+        visit(record, &pair);
         image.push(StoredRecord { body: &pair.encode_to_vec(), ..record }).map_err(Error::Damaged)
     };
     scan_records(source, validate, progress)

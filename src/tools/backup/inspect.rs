@@ -125,7 +125,7 @@ pub async fn verify(
     progress: &Progress,
 ) -> Result<Verification> {
     let plan = plan::prepare(store, &audit::load_catalog(store, scratch).await?, selection).await?;
-    let scan = SnapshotFile::scan_backup(store, &plan.base, &[], scratch, progress).await?;
+    let scan = SnapshotFile::scan_backup(store, &plan.base, None, scratch, progress).await?;
     let (mut revision, mut time) = (scan.revision, plan.base.info.time);
     let mut segments = pin!(segment::read_all(store, &plan.chain, &plan.segments, progress));
     while let Some(segment) = segments.try_next().await? {

@@ -68,13 +68,26 @@ pub(crate) struct Ancestor {
     pub seen_revision: i64,
 }
 
-/// The digest of one record of a snapshot.
+/// Some of a snapshot's puts, in order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Samples {
+    /// Every put up to this revision is among them.
+    pub complete_through: i64,
+    pub records: Vec<Sample>,
+}
+
+/// One put, without its key and value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Sample {
     pub revision: i64,
     pub sub_revision: u32,
+    /// The digests of the record and of its key.
     pub digest: String,
+    pub key: String,
+    pub create_revision: i64,
+    pub version: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,9 +105,12 @@ pub(crate) struct Manifest {
     pub incarnation: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub continues: Vec<Ancestor>,
+    /// The histories with the same identity that this one was found not to be.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub distinct_from: Vec<String>,
     /// Absent in manifests of Kvorum 0.2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub samples: Option<Vec<Sample>>,
+    pub samples: Option<Samples>,
 }
 
 impl Manifest {

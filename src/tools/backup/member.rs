@@ -8,7 +8,7 @@ use kvorum_proto::kvorumpb;
 
 use crate::Result;
 use crate::feed::{self, Position};
-use crate::history::identify::Origin;
+use crate::history::identify::{Origin, Source};
 use crate::layout::Timeline;
 
 /// A member that has applied every acknowledged write.
@@ -51,6 +51,10 @@ impl Member {
             .and_then(|state| state.compared)
             .is_some_and(|found| found.agreement == Agreement::NoMajority);
         Ok(Member { client, timeline, position, origin, has_diverged })
+    }
+
+    pub(crate) fn as_source(&self) -> Source<'_> {
+        Source { timeline: &self.timeline, revision: self.position.revision, origin: &self.origin }
     }
 
     /// Returns why the member's data may be wrong.

@@ -11,13 +11,13 @@ use kvorum_client::Client;
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, SaveResult};
 
 use crate::catalog::{Backup, Catalog};
-use crate::history::identify::Source;
+use crate::history::identify::Identity;
 use crate::history::{Histories, evidence, infer};
 use crate::layout::{self, Manifest};
 use crate::member::Member;
 use crate::retention::{Pruning, Scope};
 use crate::snapshot_file::SnapshotFile;
-use crate::upload::{discard_snapshot, upload_snapshot};
+use crate::upload::{discard_snapshot, open_snapshot, upload_snapshot};
 use crate::{Progress, Result, Retention, Store};
 
 #[derive(Clone, Debug, Default)]
@@ -78,9 +78,14 @@ impl Save<'_> {
     async fn adopt(&self) -> Result<SaveResult> {
         let catalog = Catalog::load(self.store).await?;
         let manifest = &catalog.backup(&self.name)?.manifest;
-        SnapshotFile::scan_backup(self.store, manifest, &[], &self.options.scratch_dir, self.progress)
-            .await?;
+        self.verify(manifest).await?;
         Ok(SaveResult { backup: manifest.info.clone(), adopted: true, ..Default::default() })
+    }
+
+    async fn verify(&self, manifest: &Manifest) -> Result<()> {
+        SnapshotFile::scan_backup(self.store, manifest, None, &self.options.scratch_dir, self.progress)
+            .await
+            .map(drop)
     }
 
     /// Returns the stored manifest of this request.
@@ -93,14 +98,20 @@ impl Save<'_> {
             Some(Err(error)) => (error.reason != Reason::BackupNotFound).then_some(Err(error)),
             None => store.get(&path).await?.map(|bytes| Manifest::decode(name, &bytes)),
         };
+        let is_repeated = existing.is_some();
         let stored = match existing {
             Some(stored) => stored,
             None => self.write_backup(catalog).await.map(|bytes| Manifest::decode(name, &bytes))?,
         };
-        stored.ok().filter(|stored| stored.request_id == self.request_id).ok_or_else(|| {
-            Reason::BackupExists
-                .error(format!("backup {name} already exists in {}; choose another name", store.url))
-        })
+        let manifest =
+            stored.ok().filter(|stored| stored.request_id == self.request_id).ok_or_else(|| {
+                Reason::BackupExists
+                    .error(format!("backup {name} already exists in {}; choose another name", store.url))
+            })?;
+        if is_repeated {
+            self.verify(&manifest).await?;
+        }
+        Ok(manifest)
     }
 
     /// Returns the manifest that the store has afterwards, which is another if a concurrent save came first.
@@ -108,9 +119,10 @@ impl Save<'_> {
         let file = SnapshotFile::create(&self.options.scratch_dir)?;
         let member = Member::choose(self.client).await?;
         let mut manifest = self.new_manifest(&member).await?;
-        let source =
-            Source { timeline: &member.timeline, revision: member.position.revision, origin: &member.origin };
-        let samples = match catalog.filter(|_| manifest.info.suspect.is_none()) {
+        let source = member.as_source();
+        // Corrupt records would start a new history, so the incarnation decides alone.
+        let is_comparable = manifest.info.suspect.is_none() || manifest.incarnation.is_empty();
+        let samples = match catalog.filter(|_| is_comparable) {
             Some(catalog) => {
                 evidence::read_samples(self.store, catalog, &source, &self.options.scratch_dir).await?
             }
@@ -120,8 +132,7 @@ impl Save<'_> {
         let verify = async {
             // The member computed the checksum in the snapshot, so this check covers every step since.
             let file = file.read_back(self.store, &mut manifest, self.progress).await?;
-            let scan =
-                file.scan(&manifest.snapshot_path(), samples.values().flatten(), self.progress).await?;
+            let scan = file.scan(&manifest.snapshot_path(), samples.values(), self.progress).await?;
             check_caught_up(scan.revision, source.revision).map(|()| scan)
         };
         let scan = match verify.await {
@@ -132,8 +143,10 @@ impl Save<'_> {
             }
         };
         if let Some(catalog) = catalog {
-            (manifest.info.history, manifest.continues) =
+            let Identity { history, continues, distinct_from } =
                 source.identify(catalog, &Histories::of(catalog), &scan, &samples);
+            (manifest.info.history, manifest.continues, manifest.distinct_from) =
+                (history, continues, distinct_from);
         }
         (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
         manifest.samples = Some(scan.samples);
@@ -165,15 +178,20 @@ impl Save<'_> {
     /// Applies the retention before the backup. Returns whether another attempt makes sense.
     async fn make_space(&self, catalog: Catalog) -> bool {
         let Some(retention) = &self.options.retention else { return false };
-        let Ok(member) = Member::choose(self.client).await else { return false };
-        let source =
-            Source { timeline: &member.timeline, revision: member.position.revision, origin: &member.origin };
-        let histories = Histories::of(&catalog);
-        let own = histories.iter().filter(|history| source.may_own(history)).map(|history| history.summary());
-        let Some(own) = own.max_by_key(|summary| summary.revision) else { return false };
-        let scope = Scope { history: &own.id, saved: None };
-        member.find_corruption().await == Ok(None)
-            && self.pruning(retention).run(catalog, scope).await.is_ok()
+        let Ok(Some(history)) = self.identify_locally(&catalog).await else { return false };
+        self.pruning(retention).run(catalog, Scope { history: &history, saved: None }).await.is_ok()
+    }
+
+    /// Finds the cluster's history from a snapshot that is not uploaded. Returns `None` if its data is suspect.
+    async fn identify_locally(&self, catalog: &Catalog) -> Result<Option<String>> {
+        let (member, scratch) = (Member::choose(self.client).await?, &self.options.scratch_dir);
+        let (source, mut manifest) = (member.as_source(), Manifest::default());
+        let samples = evidence::read_samples(self.store, catalog, &source, scratch).await?;
+        let snapshot = open_snapshot(&member, &mut manifest, crate::silent()).await?;
+        let file = SnapshotFile::from_stream(snapshot, scratch).await?;
+        let scan = file.scan(&self.name, samples.values(), self.progress).await?;
+        let identity = source.identify(catalog, &Histories::of(catalog), &scan, &samples);
+        Ok(manifest.info.suspect.is_none().then_some(identity.history))
     }
 
     async fn finish(&self, mut catalog: Catalog, manifest: Manifest) -> SaveResult {

@@ -5,13 +5,14 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use futures::TryStreamExt;
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
 use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_snapshot::FileError;
 
 use crate::download::{read_backup, read_snapshot, unpack};
 use crate::history::samples::{Sampler, Scan};
-use crate::layout::{Manifest, Sample};
+use crate::layout::{Manifest, Samples};
 use crate::load::{LoadError, blocking};
 use crate::{Progress, Result, Store, pipe};
 
@@ -47,6 +48,13 @@ impl SnapshotFile {
         progress: &Progress,
     ) -> Result<Self> {
         read_backup(store, manifest, Self::create(scratch)?.0, progress).await.map(Self)
+    }
+
+    pub(crate) async fn from_stream(
+        input: impl Stream<Item = Result<Bytes>>,
+        scratch: &Path,
+    ) -> Result<Self> {
+        unpack("the snapshot", input, Self::create(scratch)?.0, |_| ()).await.map(Self)
     }
 
     pub(crate) async fn from_object(
@@ -88,13 +96,14 @@ impl SnapshotFile {
     pub(crate) async fn scan<'a>(
         &self,
         name: &str,
-        expected: impl IntoIterator<Item = &'a Sample>,
+        expected: impl IntoIterator<Item = &'a Samples>,
         progress: &Progress,
     ) -> Result<Scan> {
         let (path, mut sampler, progress) = (self.path(), Sampler::new(expected), progress.clone());
         let scan = blocking(move || {
             let progress = |done, total| progress("Checking", done, total);
-            let summary = kvorum_snapshot::validate(&path, |record| sampler.visit(record), &progress)?;
+            let summary =
+                kvorum_snapshot::validate(&path, |record, pair| sampler.visit(record, pair), &progress)?;
             Ok(sampler.finish(summary.revision, summary.compacted))
         });
         scan.await.map_err(|error| LoadError::Snapshot(FileError { path: name.into(), ..error }).into())
@@ -104,7 +113,7 @@ impl SnapshotFile {
     pub(crate) async fn scan_backup(
         store: &Store,
         manifest: &Manifest,
-        expected: &[Sample],
+        expected: Option<&Samples>,
         scratch: &Path,
         progress: &Progress,
     ) -> Result<Scan> {

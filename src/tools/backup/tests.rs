@@ -217,6 +217,17 @@ fn a_wrong_clock_expires_nothing() {
 }
 
 #[test]
+fn a_continued_history_is_pruned_only_after_a_month() {
+    let restart = Step::Restart { schedule: OWN, epoch: 1, lost: 0 };
+    let mut steps = vec![SAVE, Step::Write(1), SAVE, restart];
+    for expected in [["1", "3"].as_slice(), &["3"]] {
+        steps.extend([SAVE; 500]);
+        let after = prune(&Catalog { chains: Vec::new(), ..simulate(&steps) }, &keep(1, 0), steps.len());
+        assert_eq!(names(&after).split_last().unwrap().1, expected);
+    }
+}
+
+#[test]
 fn times_that_a_clock_passed_twice_are_a_gap() {
     let restart = Step::Restart { schedule: OWN, epoch: 0, lost: 0 };
     let mut catalog = simulate(&[SAVE, Step::Write(1), Step::Write(1), restart, SAVE, Step::Write(1)]);

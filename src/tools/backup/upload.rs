@@ -50,7 +50,8 @@ pub(crate) async fn discard_snapshot(store: &Store, manifest: &Manifest) {
     let _ = tokio::time::timeout(CLEANUP_TIMEOUT, store.delete([manifest.snapshot_path()])).await;
 }
 
-async fn open_snapshot(
+/// Starts a snapshot, and records its time in the manifest.
+pub(crate) async fn open_snapshot(
     member: &Member,
     manifest: &mut Manifest,
     progress: Progress,

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::LIMIT;
 use super::fixture::{Store, compact, execute, keys, prepare, put, recreate, source, start};
 use crate::common::bench::{Turn, our_story};
-use crate::common::tools::{etcd, server};
+use crate::common::tools::{etcd, server, tool};
 
 /// Saves with the strictest retention, and returns the history and the number of unrelated ones.
 async fn save(store: &Store<'_>, name: &str) -> (String, u64) {
@@ -141,7 +141,7 @@ fn an_upgrade_keeps_the_history_and_a_recovery_continues_it() {
         let store = Store::directory(bench).at(&source);
         put(&source, "a", 8).await;
         let (history, _) = save(&store, "level-1").await;
-        // Every sample is gone.
+        // Every sampled record is gone.
         put(&source, "a", 8).await;
         compact(&source, put(&source, "a", 8).await).await;
         source.stop().await;
@@ -180,6 +180,74 @@ fn a_cluster_on_older_volumes_starts_another_history() {
         while put(&source, "other", 8).await < 5 {}
         assert_ne!(save(&store, "after").await.0, history);
         assert_eq!(store.names().await, ["before", "after"]);
+        store.fails("verify", Reason::AmbiguousHistory).await;
+    });
+}
+
+#[test]
+fn a_cluster_that_was_told_apart_does_not_rejoin_after_a_compaction() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let lost = start(prepare(bench, &etcd())).await;
+        let store = Store::directory(bench).at(&lost);
+        while put(&lost, "hot", 8).await < 8 {}
+        save(&store, "lost").await;
+        let other = recreate(lost).await;
+        put(&other, "hot", 8).await;
+        let first = save(&store, "first").await;
+        while put(&other, "hot", 8).await < 12 {}
+        compact(&other, 12).await;
+        assert_eq!(save(&store, "second").await, first);
+        assert_eq!(store.names().await, ["lost", "second"]);
+    });
+}
+
+#[test]
+fn etcd_that_was_restored_with_a_bump_starts_another_history() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut etcd = start(prepare(bench, &etcd())).await;
+        let store = Store::directory(bench).at(&etcd);
+        put(&etcd, "a", 8).await;
+        save(&store, "old").await;
+        store.ok("fetch --output=old.db").await;
+        put(&etcd, "precious", 8).await;
+        save(&store, "newer").await;
+        etcd.kill();
+        std::fs::remove_dir_all(&etcd.data_dir).unwrap();
+        let (peer, name, directory) = (&etcd.peer_url, &etcd.name, etcd.data_dir.display());
+        let line = format!(
+            "snapshot restore old.db --data-dir={directory} --name={name} --initial-cluster={name}={peer} \
+             --initial-advertise-peer-urls={peer} --bump-revision=1000 --mark-compacted"
+        );
+        let token = etcd.flags.iter().filter(|flag| flag.starts_with("--initial-cluster-token="));
+        execute(bench, tool("etcdutl"), &token.fold(line, |line, flag| format!("{line} {flag}"))).await;
+        let _running = start(etcd).await;
+        save(&store, "restored").await;
+        let listing = store.ok("list").await;
+        assert_eq!(listing["backups"][0]["clusterId"], listing["backups"][1]["clusterId"]);
+        assert_eq!(store.names().await, ["newer", "restored"]);
+    });
+}
+
+#[test]
+fn a_forced_copy_does_not_replace_a_cluster_that_lives_on() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut production, mut copy) = (source(bench).await, prepare(bench, &bench.server));
+        let store = Store::directory(bench).at(&production);
+        put(&production, "a", 8).await;
+        save(&store, "production-1").await;
+        production.stop().await;
+        let _ = std::fs::remove_dir_all(&copy.data_dir);
+        execute(bench, "cp", &format!("-a {} {}", production.data_dir.display(), copy.data_dir.display()))
+            .await;
+        copy.flags.push("--force-new-cluster".into());
+        let (production, copy) = (start(production).await, start(copy).await);
+        assert_eq!(save(&store.at(&copy), "copy-1").await.1, 0);
+        put(&production, "b", 8).await;
+        save(&store, "production-2").await;
+        for name in ["copy-2", "copy-3"] {
+            put(&copy, "c", 8).await;
+            assert_eq!(save(&store.at(&copy), name).await.1, 1);
+        }
         store.fails("verify", Reason::AmbiguousHistory).await;
     });
 }

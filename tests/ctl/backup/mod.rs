@@ -179,12 +179,13 @@ fn retention_verifies_the_backup_that_it_leaves() {
         let store = Store::directory(bench).at(&source);
         for name in ["old", "good", "rotten"] {
             put(&source, name, 10_000).await;
-            store.ok(&format!("save --schedule=s --name={name}")).await;
+            store.ok(&format!("save --schedule=s --name={name} --id=1")).await;
         }
         let snapshot = store.files("backups/rotten").remove(0);
         let mut bytes = fs::read(&snapshot).unwrap();
         bytes[5000] ^= 1;
         fs::write(snapshot, bytes).unwrap();
+        store.fails("save --schedule=s --name=rotten --id=1 --keep-last=1", Reason::BackupCorrupt).await;
         store.ok("prune --schedule=s --keep-last=1").await;
         assert_eq!(store.names().await, ["good", "rotten"]);
     });

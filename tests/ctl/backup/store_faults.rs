@@ -234,3 +234,23 @@ fn a_virtual_hosted_bucket_resolves_with_either_endpoint() {
         }
     });
 }
+
+#[test]
+fn a_full_store_recovers_by_applying_the_retention_first() {
+    test(async |s3, store| {
+        for name in ["a", "b", "c"] {
+            store.ok(&format!("save --schedule=s --name={name}")).await;
+        }
+        let mut is_full = true;
+        s3.script(move |request| {
+            is_full &= request.operation != BulkDelete;
+            (is_full && request.operation == PutPart).then_some(Fault::Error(507, "XMinioStorageFull", ""))
+        });
+        store.fails("save --schedule=s --keep-last=3", Reason::StoreFull).await;
+        let stranger = source(store.bench).await;
+        store.at(&stranger).fails("save --schedule=s --keep-last=1", Reason::StoreFull).await;
+        assert_eq!(store.names().await, ["a", "b", "c"]);
+        store.ok("save --schedule=s --keep-last=2 --name=d").await;
+        assert_eq!(store.names().await, ["c", "d"]);
+    });
+}

@@ -12,7 +12,7 @@ use kvorum_core::transfer::FailureReason as Reason;
 
 use super::samples::Match;
 use crate::catalog::{Backup, Catalog};
-use crate::layout::{ChainHeader, Manifest, derive_id};
+use crate::layout::{ChainHeader, Manifest, Samples, derive_id};
 use crate::snapshot_file::SnapshotFile;
 use crate::{Result, Store};
 
@@ -78,9 +78,10 @@ async fn split_where_different(
     if manifests.len() < 2 {
         return Ok(false);
     }
-    let (mut previous, mut samples, mut is_split) = (None::<&Manifest>, Vec::new(), false);
+    let (mut previous, mut samples, mut is_split) = (None::<&Manifest>, Samples::default(), false);
     for manifest in manifests {
-        let scan = match SnapshotFile::scan_backup(store, manifest, &samples, scratch, &crate::silent()).await
+        let scan = match SnapshotFile::scan_backup(store, manifest, Some(&samples), scratch, &crate::silent())
+            .await
         {
             Ok(scan) => scan,
             Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {

@@ -13,7 +13,7 @@ use super::samples::Sampler;
 use super::{Histories, History};
 use crate::archive::segment::{self, Segment};
 use crate::catalog::{Backup, Catalog};
-use crate::layout::Sample;
+use crate::layout::{Sample, Samples};
 use crate::snapshot_file::SnapshotFile;
 use crate::{Result, Store};
 
@@ -26,7 +26,7 @@ pub(crate) async fn read_samples(
     catalog: &Catalog,
     source: &Source<'_>,
     scratch: &Path,
-) -> Result<BTreeMap<String, Vec<Sample>>> {
+) -> Result<BTreeMap<String, Samples>> {
     let histories = Histories::of(catalog);
     let candidates = source.candidates(&histories);
     let mut own =
@@ -37,13 +37,13 @@ pub(crate) async fn read_samples(
     for Candidate { history, backup, is_same } in candidates {
         let mut samples = match backup {
             Some(Backup { manifest, .. }) if manifest.samples.is_none() && may_download => {
-                let scan = SnapshotFile::scan_backup(store, manifest, &[], scratch, &crate::silent()).await;
+                let scan = SnapshotFile::scan_backup(store, manifest, None, scratch, &crate::silent()).await;
                 unless_damaged(scan)?.unwrap_or_default().samples
             }
             backup => backup.and_then(|backup| backup.manifest.samples.clone()).unwrap_or_default(),
         };
         if is_same {
-            samples.extend(sample_archive(store, history).await?);
+            samples.records.extend(sample_archive(store, history).await?);
         }
         found.insert(history.id.to_owned(), samples);
     }
@@ -65,16 +65,15 @@ fn sample_segment(segment: &Segment) -> Vec<Sample> {
     let mut sampler = Sampler::new([]);
     for record in &segment.records {
         for (sub, event) in (0..).zip(&record.events).filter(|(_, event)| event.r#type() == EventType::Put) {
-            let body = event.kv.as_ref().map(Message::encode_to_vec).unwrap_or_default();
-            sampler.visit(StoredRecord {
-                main: Revision(record.revision),
-                sub,
-                is_tombstone: false,
-                body: &body,
-            });
+            let Some(pair) = &event.kv else { continue };
+            let body = &pair.encode_to_vec();
+            sampler.visit(
+                StoredRecord { main: Revision(record.revision), sub, is_tombstone: false, body },
+                pair,
+            );
         }
     }
-    sampler.finish(0, 0).samples
+    sampler.finish(0, 0).samples.records
 }
 
 /// A damaged object shows nothing, but one that is only unavailable might.

@@ -1,20 +1,21 @@
 //! Decides which history a new backup belongs to.
 //!
-//! It extends a history in the store if the cluster has the same identity, has not gone back in revision, and no
-//! sample differs. Otherwise it starts a new history. An equal identity is not enough: etcd has no random ID, and
+//! It extends a history in the store if the cluster has the same identity, has not gone back in revision, and its
+//! samples agree. Otherwise it starts a new history. An equal identity is not enough: etcd has no random ID, and
 //! restored volumes bring theirs along.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use kvorum_client::{StandbyPhase, StandbyState};
 
 use super::samples::{Match, Scan};
 use super::{Histories, History};
 use crate::catalog::{Backup, Catalog};
-use crate::layout::{Ancestor, Sample, Timeline, derive_id};
+use crate::layout::{Ancestor, Samples, Timeline, derive_id};
 
-/// Keeps a manifest small. Older ancestors then count as unrelated.
-const ANCESTORS_MAX: usize = 64;
+/// Keeps the lists in a manifest small. Older ancestors then count as unrelated.
+const RELATIVES_MAX: usize = 64;
 
 /// Where a cluster's data came from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,11 +76,29 @@ pub(crate) struct Source<'a> {
 }
 
 /// A history that the cluster may extend or continue, and the backup with which to compare it.
+#[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
     pub history: &'a History<'a>,
     pub backup: Option<&'a Backup>,
     /// The cluster may be this history's own.
     pub is_same: bool,
+}
+
+/// The place of a backup among the histories of a store.
+#[derive(Debug, Default)]
+pub(crate) struct Identity {
+    pub history: String,
+    pub continues: Vec<Ancestor>,
+    pub distinct_from: Vec<String>,
+}
+
+/// A candidate whose samples do not differ.
+struct Comparison<'a> {
+    candidate: Candidate<'a>,
+    found: Match,
+    has_samples: bool,
+    /// The snapshot has the last write of the candidate's backup.
+    has_last: bool,
 }
 
 impl Source<'_> {
@@ -99,74 +118,115 @@ impl Source<'_> {
     }
 
     /// Returns whether the identity and the revision allow the history to be the cluster's own.
-    pub(crate) fn may_own(&self, history: &History<'_>) -> bool {
+    fn may_own(&self, history: &History<'_>) -> bool {
         history.timeline().may_equal(self.timeline) && history.summary().revision <= self.revision
     }
 
-    /// Returns the ID of the backup's history and what that continues. `samples` has those of each candidate
-    /// by history ID, as far as they are known.
+    /// `samples` has those of each candidate by history ID, as far as they are known.
     pub(crate) fn identify(
         &self,
         catalog: &Catalog,
         histories: &Histories<'_>,
         scan: &Scan,
-        samples: &BTreeMap<String, Vec<Sample>>,
-    ) -> (String, Vec<Ancestor>) {
-        let compare = |candidate: &Candidate<'_>| {
-            let samples = samples.get(candidate.history.id);
-            samples.map_or(Match::Unknown, |samples| scan.compare(samples))
+        samples: &BTreeMap<String, Samples>,
+    ) -> Identity {
+        let none = Samples::default();
+        let compare = |candidate| {
+            let Candidate { history, .. } = candidate;
+            let samples = samples.get(history.id).unwrap_or(&none);
+            let (found, has_samples) = (scan.compare(samples), !samples.records.is_empty());
+            (found != Match::Differs).then(|| Comparison {
+                candidate,
+                found,
+                has_samples,
+                has_last: scan.has_last_of(samples),
+            })
         };
-        let candidates = self.candidates(histories);
-        let matches = candidates.iter().map(|candidate| (candidate, compare(candidate)));
-        let matches: Vec<_> = matches.filter(|(_, found)| *found != Match::Differs).collect();
-        let own =
-            matches.iter().filter(|(candidate, found)| candidate.is_same && self.accepts(candidate, *found));
-        let own = own.max_by_key(|(candidate, found)| (*found, candidate.history.summary().revision));
-        let own = own.map(|(candidate, _)| candidate.history);
+        let comparisons: Vec<_> = self.candidates(histories).into_iter().filter_map(compare).collect();
+        let own = self.choose_own(&comparisons, scan);
+        let history = own.map_or_else(|| self.unused_id(catalog, histories), |own| own.id.to_owned());
 
-        let mut ancestors: Vec<Ancestor> = Vec::new();
+        let mut direct: Vec<_> = comparisons.iter().filter_map(|other| self.as_ancestor(other)).collect();
         if let Origin::Restored(ancestor) = self.origin {
-            ancestors.push(ancestor.clone());
+            direct.insert(0, ancestor.clone());
         }
-        let others =
-            matches.iter().filter(|(candidate, _)| own.is_none_or(|own| own.id != candidate.history.id));
-        ancestors.extend(others.filter_map(|(candidate, found)| self.as_ancestor(candidate, *found)));
-        let parents: Vec<_> =
-            ancestors.iter().filter_map(|ancestor| histories.get(&ancestor.history)).collect();
-        ancestors.extend(own.into_iter().chain(parents).flat_map(History::ancestors).cloned());
+        let recovered = match own {
+            Some(own) => histories.recovered_by(own),
+            None => histories.ended_by_recovery(self.timeline, Timestamp::MAX),
+        };
+        direct.extend(recovered.map(|parent| ancestor(parent, 0)));
+        let parents = direct.iter().filter_map(|ancestor| histories.get(&ancestor.history));
+        let indirect: Vec<_> = parents.flat_map(History::ancestors).cloned().collect();
+        // What was recorded at the fork comes first, because a later look would excuse an ancestor that lived on.
+        let all = own.into_iter().flat_map(History::ancestors).cloned().chain(direct).chain(indirect);
+        let mut seen = BTreeSet::from([history.clone()]);
+        let continues =
+            all.filter(|ancestor| seen.insert(ancestor.history.clone())).take(RELATIVES_MAX).collect();
 
-        let id = own.map_or_else(|| self.unused_id(catalog, histories), |history| history.id.to_owned());
-        let mut seen = BTreeSet::from([id.clone()]);
-        ancestors.retain(|ancestor| seen.insert(ancestor.history.clone()));
-        ancestors.truncate(ANCESTORS_MAX);
-        (id, ancestors)
+        let distinct_from: Vec<_> = match own {
+            Some(own) => own.distinct_from().into_iter().collect(),
+            None => histories
+                .iter()
+                .filter(|other| other.timeline().may_equal(self.timeline))
+                .map(|other| other.id)
+                .collect(),
+        };
+        let distinct_from = distinct_from.into_iter().take(RELATIVES_MAX).map(str::to_owned).collect();
+        Identity { history, continues, distinct_from }
     }
 
-    /// Without an agreeing sample, a cluster does not claim a history that began after its own incarnation did.
-    fn accepts(&self, candidate: &Candidate<'_>, found: Match) -> bool {
-        let start_revision = candidate.history.extent().start_revision;
-        found > Match::Unknown
-            || candidate.history.timeline().incarnation == self.timeline.incarnation
-            || self.timeline.incarnation.is_empty()
-            || start_revision == 1
-            || matches!(self.origin, Origin::Older { revision } if start_revision <= *revision)
+    fn choose_own<'a>(&self, comparisons: &[Comparison<'a>], scan: &Scan) -> Option<&'a History<'a>> {
+        // A bump beyond the history shows a restore that kept the cluster ID.
+        let is_own = |other: &&Comparison<'a>| {
+            let Candidate { history, is_same, .. } = other.candidate;
+            is_same && scan.bump_revision <= history.summary().revision && self.is_convinced_by(other)
+        };
+        let possible: Vec<_> = comparisons.iter().filter(is_own).collect();
+        // Two forks share their oldest records, so only a later one can lead back to the history that came first.
+        let is_replaced = |first: &Comparison<'_>| {
+            possible.iter().map(|later| later.candidate.history).any(|later| {
+                later.distinct_from().contains(first.candidate.history.id)
+                    && first.found <= Match::UpTo(later.extent().start_revision)
+            })
+        };
+        let best = possible.iter().filter(|other| !is_replaced(other));
+        let best = best.max_by_key(|other| (other.found, other.candidate.history.summary().revision));
+        best.map(|best| best.candidate.history)
     }
 
-    fn as_ancestor(&self, candidate: &Candidate<'_>, found: Match) -> Option<Ancestor> {
-        let Candidate { history, backup, is_same } = candidate;
-        let (saved, is_proven) = ((*backup)?.info().revision, found > Match::Unknown);
+    /// An equal incarnation is enough. Without one, a sample must agree if the history has any.
+    fn is_convinced_by(&self, comparison: &Comparison<'_>) -> bool {
+        let (history, own) = (comparison.candidate.history, &self.timeline.incarnation);
+        let needed = match self.origin {
+            _ if !own.is_empty() && history.timeline().incarnation == *own => Match::Unknown,
+            // It got its incarnation while it was empty, so it was not upgraded with this data.
+            Origin::Empty if !own.is_empty() && history.summary().revision > 1 => Match::UpTo(0),
+            _ if comparison.has_samples => Match::SameKey,
+            _ => Match::Unknown,
+        };
+        comparison.found >= needed
+    }
+
+    fn as_ancestor(&self, comparison: &Comparison<'_>) -> Option<Ancestor> {
+        let Candidate { history, backup, is_same } = comparison.candidate;
+        let saved = backup?.info().revision;
         let revision = match self.origin {
             // A wrong clock can split the objects of Kvorum 0.2 into two histories.
-            _ if *is_same => Some(saved).filter(|saved| found >= Match::UpTo(*saved))?,
+            _ if is_same => (comparison.found >= Match::UpTo(history.summary().revision)).then_some(saved)?,
+            // The cluster has gone back to older volumes, which may not have been intended.
+            _ if !self.timeline.incarnation.is_empty()
+                && history.timeline().incarnation == self.timeline.incarnation =>
+            {
+                return None;
+            }
             Origin::Imported { revision, cluster_id } => {
                 let is_source = cluster_id.as_ref() == Some(&history.timeline().cluster_id);
-                (is_proven || is_source).then_some(*revision)?
+                (comparison.has_last || is_source).then_some(*revision)?
             }
-            // The revision may include a bump.
-            Origin::Older { .. } => is_proven.then_some(saved)?,
+            Origin::Older { .. } => comparison.has_last.then_some(saved)?,
             Origin::Empty | Origin::Restored(_) => return None,
         };
-        Some(Ancestor { history: history.id.to_owned(), revision, seen_revision: revision })
+        Some(ancestor(history, revision))
     }
 
     /// Concurrent first backups of a cluster get the same ID.
@@ -184,4 +244,8 @@ impl Source<'_> {
         }
         id
     }
+}
+
+fn ancestor(history: &History<'_>, revision: i64) -> Ancestor {
+    Ancestor { history: history.id.to_owned(), revision, seen_revision: history.summary().revision }
 }

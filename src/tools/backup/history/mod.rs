@@ -77,6 +77,10 @@ impl<'a> History<'a> {
         self.backups.iter().flat_map(|backup| &backup.manifest.continues).collect()
     }
 
+    fn distinct_from(&self) -> BTreeSet<&'a str> {
+        self.backups.iter().flat_map(|backup| &backup.manifest.distinct_from).map(String::as_str).collect()
+    }
+
     /// Returns the spans of all chains. The one that reaches furthest comes last.
     pub(crate) fn spans(&self) -> Vec<Span<'a>> {
         let mut spans: Vec<_> = self.chains.iter().flat_map(|chain| chain.spans()).collect();
@@ -165,19 +169,22 @@ impl<'a> Histories<'a> {
         found
     }
 
-    /// Returns the history that a quorum-loss recovery ended. Its last writes may have been lost, so times decide
-    /// whether it lived on.
-    fn recovered_by(&self, child: &History<'a>) -> Option<&History<'a>> {
+    /// Infers the ancestor of a recovered history of Kvorum 0.2, which recorded none.
+    fn recovered_by(&self, child: &History<'_>) -> Option<&History<'a>> {
+        let is_recorded = child.backups.iter().any(|backup| backup.manifest.samples.is_some());
+        if is_recorded { None } else { self.ended_by_recovery(&child.timeline(), child.extent().start_time) }
+    }
+
+    /// Returns the last history of an earlier epoch that had ended by `time`.
+    fn ended_by_recovery(&self, own: &Timeline, time: Timestamp) -> Option<&History<'a>> {
         let recoveries = |timeline: &Timeline| timeline.epoch.split('-').next()?.parse::<u64>().ok();
-        let own = child.timeline();
-        let count = recoveries(&own).filter(|count| *count > 0)?;
-        let start = child.extent().start_time;
+        let count = recoveries(own).filter(|count| *count > 0)?;
         let earlier = self.iter().filter(|parent| {
             let timeline = parent.timeline();
             timeline.cluster_id == own.cluster_id
                 && (timeline.incarnation.is_empty() || timeline.incarnation == own.incarnation)
                 && recoveries(&timeline).is_some_and(|earlier| earlier < count)
-                && parent.last_write_time() <= start
+                && parent.last_write_time() <= time
         });
         earlier.max_by_key(|parent| parent.last_write_time())
     }

@@ -22,6 +22,9 @@ use crate::{Result, Store};
 use plan::Deletions;
 pub(crate) use plan::Scope;
 
+/// An upload that has not grown for this long was left by a crash.
+const STALE_UPLOAD_AGE: Duration = Duration::from_mins(10);
+
 /// A backup is kept if either rule keeps it.
 #[derive(Clone, Debug)]
 pub struct Retention {
@@ -94,6 +97,7 @@ impl Pruning<'_> {
         }
         let deletions = plan::plan(&catalog, self.retention, scope, now);
         if !self.dry_run {
+            self.store.remove_stale_uploads(STALE_UPLOAD_AGE).await?;
             delete(self.store, &catalog, &deletions).await?;
         }
         let unrelated = Histories::of(&catalog).unrelated_to(scope.history);
@@ -102,7 +106,7 @@ impl Pruning<'_> {
 
     /// Marks the backup as damaged if it cannot be restored.
     async fn verify(&self, catalog: &mut Catalog, manifest: &Manifest) -> Result<()> {
-        match SnapshotFile::scan_backup(self.store, manifest, &[], self.scratch, &crate::silent()).await {
+        match SnapshotFile::scan_backup(self.store, manifest, None, self.scratch, &crate::silent()).await {
             Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
                 return Err(error);
             }

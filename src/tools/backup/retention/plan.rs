@@ -15,12 +15,14 @@ use crate::layout::{self, ChainHeader, Manifest, SegmentName};
 
 /// A chain that was extended this recently may still be in use. It is twice the longest flush interval.
 const ACTIVE_CHAIN_AGE: Duration = Duration::from_hours(2);
+/// The cluster from which another was restored may still run, and show that only with its next monthly backup.
+const ANCESTOR_SILENCE: Duration = Duration::from_hours(32 * 24);
 /// A snapshot that has had no manifest for this long was left by a crash.
 const ABANDONED_SNAPSHOT_AGE: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope<'a> {
-    /// Retention applies to this history and to those that it continues.
+    /// Retention applies to this history, and to those that it continues once they have been silent for a month.
     pub history: &'a str,
     /// The name of the backup that was just saved.
     pub saved: Option<&'a str>,
@@ -74,7 +76,7 @@ pub(crate) fn plan<'a>(
 ) -> Deletions<'a> {
     let (histories, schedule) = (Histories::of(catalog), retention.schedule.as_str());
     let mut deletions = Deletions::default();
-    let continued = histories.continued_by(scope.history);
+    let continued = ended_ancestors(&histories, scope.history, now);
     for history in
         histories.iter().filter(|history| history.id == scope.history || continued.contains(history.id))
     {
@@ -92,6 +94,18 @@ pub(crate) fn plan<'a>(
         deletions.sweep(catalog, schedule, if scope.saved.is_some() { last_save.min(now) } else { now });
     }
     deletions.count(own().count())
+}
+
+/// Returns the histories that `id` continues, and to which nothing has been added for a long time.
+fn ended_ancestors<'a>(histories: &Histories<'a>, id: &str, now: Timestamp) -> BTreeSet<&'a str> {
+    let births = histories.get(id).map(|history| age::birth_times(&history.backups, now)).unwrap_or_default();
+    let limit = age::cutoff(&births, ANCESTOR_SILENCE, now);
+    let has_ended = |history: &History<'_>| {
+        history.extent().end_time < limit && history.backups.iter().all(|backup| backup.modified < limit)
+    };
+    let mut continued = histories.continued_by(id);
+    continued.retain(|id| histories.get(id).is_some_and(has_ended));
+    continued
 }
 
 /// Returns `None` if the ID is neither a history's nor that of a chain without one.

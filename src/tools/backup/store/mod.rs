@@ -174,7 +174,6 @@ impl Store {
 
     /// Removes what killed uploads left in a directory store, if it has not changed for `older_than`. A bucket needs
     /// a lifecycle rule instead.
-    #[cfg_attr(not(test), expect(dead_code))]
     pub(crate) async fn remove_stale_uploads(&self, older_than: Duration) -> Result<()> {
         let Some(root) = self.root.clone() else { return Ok(()) };
         let result = blocking(move || directory::remove_stale_uploads(&root, older_than)).await;

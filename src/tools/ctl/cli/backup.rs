@@ -83,7 +83,7 @@ fn store_flags() -> Vec<Arg> {
             "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY",
         ),
         text("store-endpoint", "", "URL of the storage service (default: the provider's)"),
-        path("store-cacert", "", "Additional CA bundle for the storage service"),
+        path("store-cacert", "", "Additional CAs for the storage service, or its self-signed certificate"),
         text("store-region", "", "S3 region (default: $AWS_REGION or us-east-1)"),
         switch("store-virtual-hosted", "Put the S3 bucket in the host name instead of the path"),
         text("store-account", "", "Azure storage account (default: $AZURE_STORAGE_ACCOUNT_NAME)"),
@@ -91,7 +91,7 @@ fn store_flags() -> Vec<Arg> {
         duration(
             "store-timeout",
             30,
-            "How long a request to the store may stall, and how long it is retried",
+            "How long a request to the store may make no progress, and how long other failures are retried",
         ),
         text("sse", "", "S3 server-side encryption: AES256, aws:kms or aws:kms:dsse"),
         text("sse-kms-key-id", "", "KMS key for --sse=aws:kms or aws:kms:dsse"),
