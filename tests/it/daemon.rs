@@ -1,5 +1,6 @@
 //! The server as a process and as a network service.
 
+mod catch_up;
 mod dns;
 mod grpc;
 mod lifecycle;

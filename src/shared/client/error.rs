@@ -20,7 +20,7 @@ pub enum Error {
     #[error("request of {size} bytes is larger than the limit of {limit} bytes")]
     TooLarge { size: usize, limit: usize },
 
-    /// No connection could be made, or nobody speaks there. Nothing was sent.
+    /// No connection could be made, or the member does not serve clients yet. The request had no effect.
     #[error("{endpoint} cannot be reached: {reason}")]
     Unreachable { endpoint: String, reason: String },
 

@@ -54,6 +54,8 @@ pub enum ReasonCode {
     MembershipManaged,
     /// The member does not know the service credential of the request.
     CredentialRejected,
+    /// The member has not caught up with the cluster since it started. The request had no effect.
+    CatchingUp,
 
     /// The cluster refuses this client request until it is promoted.
     Standby,

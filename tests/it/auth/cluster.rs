@@ -3,9 +3,10 @@
 use kvorum::api::{ConditionReason, ConditionStatus, ConditionType};
 use serde_json::json;
 
-use super::{Callers, DENIED, INVALID_TOKEN, LIMIT, NO_USER, PASSWORD, base64, enable_auth, plan};
+use super::{Caller, Callers, DENIED, INVALID_TOKEN, LIMIT, NO_USER, PASSWORD, base64, enable_auth, plan};
 use crate::common::bench::{Turn, our_story};
-use crate::common::cluster::Cluster;
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::load::put;
 use crate::common::member::PATIENCE;
 use crate::common::wait::{holds, until};
 use crate::local::{Local, STEADY, kill, voters};
@@ -94,5 +95,37 @@ fn an_operator_without_credentials_only_restarts_stopped_members() {
             local.told()
         );
         local.stop().await;
+    });
+}
+
+#[test]
+fn a_lagging_member_authorizes_administration_with_the_current_auth_state() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let flags = vec!["--bcrypt-cost=4".into(), "--strict-reconfig-check=false".into()];
+        let mut cluster = Cluster::form(bench, Plan { flags, ..Plan::steady() }).await;
+        let leader = cluster.leadership().await.leader;
+        let (leader, lagging) = (&cluster.members[leader], &cluster.members[(leader + 1) % 3]);
+        let (anonymous, id) = (Caller::anonymous(&lagging.client_url), lagging.id().await);
+        lagging.pause();
+        // These keep the member busy when it resumes, so it reads the requests before it applies the auth changes.
+        for _ in 0..10 {
+            put(leader.client(), "large", &"x".repeat(1 << 20)).await;
+        }
+        enable_auth(&leader.client_url).await;
+        let requests = [
+            ("KV/Compact", json!({"revision": 2})),
+            ("Alarm", json!({"action": "ACTIVATE", "alarm": "NOSPACE"})),
+            ("MemberAdd", json!({"peerURLs": ["http://127.0.0.1:1"], "isLearner": true})),
+            ("MemberUpdate", json!({"ID": id.0.to_string(), "peerURLs": [lagging.peer_url]})),
+        ];
+        let calls =
+            futures::future::join_all(requests.map(|(method, request)| anonymous.call(method, request)));
+        let resume = async {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            lagging.resume();
+        };
+        for result in tokio::join!(calls, resume).0 {
+            assert_eq!(result.unwrap_err(), NO_USER);
+        }
     });
 }

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum::client::Role;
 use kvorum::proto::health::HealthCheckRequest;
 use kvorum::proto::health::health_client::HealthClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -10,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{HTTP2_PREFACE, LIMIT, authority};
 use crate::common::bench::{Turn, our_story};
-use crate::common::call::{add_member, remove_member};
+use crate::common::call::remove_member;
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::load::{put, put_request, watch_request};
 use crate::common::member::{Member, PATIENCE};
@@ -24,7 +23,7 @@ async fn speaks_http2(member: &Member) -> bool {
     stream.read_u8().await.is_ok()
 }
 
-async fn assert_no_write_fails(cluster: &Cluster) {
+pub(super) async fn assert_no_write_fails(cluster: &Cluster) {
     let client = cluster.client();
     for _ in 0..9 {
         client.put(&put_request("key", "value")).await.expect("a running member takes the write");
@@ -157,24 +156,5 @@ fn a_member_without_quorum_does_not_wait_for_writes_to_time_out() {
         cluster.members[0].stop().await;
         assert!(start.elapsed() < cluster.plan.election, "{:?}", start.elapsed());
         assert!(write.await.unwrap().is_err());
-    });
-}
-
-#[test]
-fn a_joining_member_accepts_writes_as_soon_as_it_serves_grpc() {
-    our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
-        let client = cluster.client();
-        // The joiner needs time to reach its own membership entry.
-        for _ in 0..10 {
-            put(&client, "large", &"x".repeat(1 << 20)).await;
-        }
-        let joiner = cluster.place_joining();
-        add_member(&client, &joiner.peer_url, Role::Voter).await;
-        joiner.start();
-        until("gRPC to start", PATIENCE, async || joiner.status().await.map_err(|error| error.to_string()))
-            .await;
-        let client = joiner.client().clone().with_call_timeout(LIMIT);
-        client.put(&put_request("key", "value")).await.expect("the write waits for the member");
     });
 }

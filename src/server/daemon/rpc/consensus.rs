@@ -4,7 +4,6 @@ use kvorum_raft::{Error, Handle};
 use kvorum_state::apply::{Command, Outcome};
 use kvorum_telemetry::metrics::Metrics;
 use prometheus::IntGauge;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::access::Caller;
@@ -14,8 +13,6 @@ use super::status;
 pub(super) struct Consensus {
     pub(super) handle: Handle,
     pub(super) metrics: Metrics,
-    /// Cancelled when the cluster knows this member's name and client URLs.
-    pub(super) published: CancellationToken,
 }
 
 impl Consensus {
@@ -40,10 +37,7 @@ impl Consensus {
                 server.slow_read_indexes.inc();
             }
         });
-        read.map_err(status::of_raft)?;
-        // After a successful read, clients expect the member list to name this member, as in etcd.
-        self.published.cancelled().await;
-        Ok(())
+        read.map_err(status::of_raft)
     }
 }
 

@@ -32,6 +32,16 @@ pub(super) enum Kind {
     Read,
     /// A read that a learner may serve.
     LocalRead,
+    /// A local read that describes the member, which serves it even before it has caught up.
+    Diagnosis,
+    /// A local read of all data, which a member that has data but no leader serves even before it has caught up.
+    Snapshot,
+}
+
+impl Kind {
+    fn allows_learner(self) -> bool {
+        matches!(self, Kind::LocalRead | Kind::Diagnosis | Kind::Snapshot)
+    }
 }
 
 /// Why a message of a client's stream was not delivered.
@@ -67,10 +77,8 @@ impl Dispatcher {
         R: Into<Response<A>>,
         F: Future<Output = Result<R, Status>>,
     {
-        if kind == Kind::Action && self.gate.is_joining() {
-            Box::pin(self.gate.wait_until_joined()).await;
-        }
-        self.gate.admit_unary(request.metadata().as_ref(), kind == Kind::LocalRead)?;
+        self.gate.require_caught_up(kind).await?;
+        self.gate.admit_unary(request.metadata().as_ref(), kind.allows_learner())?;
         let session = self.standby.admit(kind).await?;
         let call = self.authenticate(request).await;
         let response = self.run(kind, call, handler).await;
@@ -92,7 +100,8 @@ impl Dispatcher {
         S: Stream<Item = Result<A, Status>> + Send + 'static,
         F: Future<Output = Result<S, Status>>,
     {
-        let interrupt = self.gate.admit_stream(request.metadata().as_ref(), kind == Kind::LocalRead)?;
+        self.gate.require_caught_up(kind).await?;
+        let interrupt = self.gate.admit_stream(request.metadata().as_ref(), kind.allows_learner())?;
         let session = self.standby.admit(kind).await?;
         let call = self.authenticate(request).await;
         let responses = self.run(kind, call, handler).await?;
@@ -109,6 +118,7 @@ impl Dispatcher {
         A: 'static,
         S: Stream<Item = Result<A, Status>> + Send + 'static,
     {
+        self.gate.require_caught_up(Kind::Read).await?;
         let interrupt = self.gate.admit_stream(request.metadata().as_ref(), false)?;
         let session = self.standby.admit(Kind::Read).await?;
         let Call { caller, headers, message, .. } = self.authenticate(request).await;

@@ -1,4 +1,5 @@
-//! The checks of etcd's interceptors: the member's role, the client's API version and `hasleader`.
+//! Whether the member has caught up, and the checks of etcd's interceptors: the member's role, the client's API version
+//! and `hasleader`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use prometheus::IntCounterVec;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::dispatch::Kind;
 use super::status;
 
 /// A client that sends `hasleader: true` would rather have an error than wait for a leader.
@@ -21,6 +23,8 @@ const CLIENT_API_VERSION: &str = "client-api-version";
 /// Election timeouts without a leader after which a running stream that requires one ends, as in etcd:
 /// to connect anew costs much more than to refuse a new request.
 const LEADERLESS_TIMEOUTS_MAX: u32 = 3;
+/// How long a call waits for the member to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Gate {
     me: MemberId,
@@ -30,6 +34,8 @@ pub(super) struct Gate {
     state: State,
     /// Cancelled and replaced to end the streams that require a leader.
     leader_lost: Mutex<CancellationToken>,
+    /// Cancelled when the member has caught up after its start.
+    ready: CancellationToken,
     draining: CancellationToken,
     /// By type and version.
     requests: IntCounterVec,
@@ -41,10 +47,28 @@ impl Gate {
         is_founder: bool,
         handle: Handle,
         state: State,
+        ready: CancellationToken,
         draining: CancellationToken,
         requests: IntCounterVec,
     ) -> Self {
-        Gate { me, is_founder, handle, state, leader_lost: Mutex::default(), draining, requests }
+        Gate { me, is_founder, handle, state, leader_lost: Mutex::default(), ready, draining, requests }
+    }
+
+    /// Refuses a call until the member has caught up, because its keys and its auth state may be old or missing.
+    pub(super) async fn require_caught_up(&self, kind: Kind) -> Result<(), Status> {
+        if self.ready.is_cancelled() || kind == Kind::Diagnosis {
+            return Ok(());
+        }
+        let has_leader = || self.handle.status().leader.is_some();
+        // Without a leader, another member is the better choice. A snapshot waits in case one is about to be heard.
+        if (has_leader() || kind == Kind::Snapshot)
+            && Box::pin(tokio::time::timeout(CATCH_UP_TIMEOUT, self.ready.cancelled())).await.is_ok()
+        {
+            return Ok(());
+        }
+        // After quorum loss, a restarted member may hold the last copy of the data.
+        let has_data = self.state.members().get(self.me).is_some();
+        if kind == Kind::Snapshot && has_data && !has_leader() { Ok(()) } else { Err(status::catching_up()) }
     }
 
     pub(super) fn admit_unary(&self, headers: &HeaderMap, allow_learner: bool) -> Result<(), Status> {
@@ -85,22 +109,6 @@ impl Gate {
             return Err(status::no_leader());
         }
         Ok(requires_leader)
-    }
-
-    /// Returns whether this member has joined but has not yet applied the entry that added it.
-    pub(super) fn is_joining(&self) -> bool {
-        !self.is_founder && {
-            let members = self.state.members();
-            members.get(self.me).is_none() && !members.is_removed(self.me)
-        }
-    }
-
-    /// Waits for that entry, but at most for a request timeout. Clients do not retry a failed write.
-    pub(super) async fn wait_until_joined(&self) {
-        let mut status = self.handle.subscribe();
-        // The check that follows reports a timeout.
-        let _ = tokio::time::timeout(self.handle.request_timeout(), status.wait_for(|_| !self.is_joining()))
-            .await;
     }
 
     fn check_voter(&self) -> Result<(), Status> {

@@ -129,14 +129,14 @@ service! {
 
 service! {
     Maintenance: maintenance_server::{Maintenance, MaintenanceServer};
-    Unary "Status" status(pb::StatusRequest) -> pb::StatusResponse, local_read;
+    Unary "Status" status(pb::StatusRequest) -> pb::StatusResponse, diagnosis;
     Unary "Alarm" alarm(pb::AlarmRequest) -> pb::AlarmResponse, alarm_kind;
     Unary "Defragment" defragment(pb::DefragmentRequest) -> pb::DefragmentResponse, action;
     Unary "Hash" hash(pb::HashRequest) -> pb::HashResponse, read;
     Unary "HashKV" hash_kv(pb::HashKvRequest) -> pb::HashKvResponse, read;
     Unary "MoveLeader" move_leader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse, action;
     Unary "Downgrade" downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse, read;
-    ServerStream "Snapshot" snapshot(pb::SnapshotRequest) -> SnapshotStream<pb::SnapshotResponse>, local_read;
+    ServerStream "Snapshot" snapshot(pb::SnapshotRequest) -> SnapshotStream<pb::SnapshotResponse>, snapshot;
 }
 
 service! {
@@ -225,8 +225,12 @@ fn read<Q>(_: &Q) -> Kind {
     Kind::Read
 }
 
-fn local_read<Q>(_: &Q) -> Kind {
-    Kind::LocalRead
+fn diagnosis<Q>(_: &Q) -> Kind {
+    Kind::Diagnosis
+}
+
+fn snapshot<Q>(_: &Q) -> Kind {
+    Kind::Snapshot
 }
 
 fn range_kind(request: &pb::RangeRequest) -> Kind {

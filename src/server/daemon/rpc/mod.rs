@@ -94,7 +94,8 @@ pub struct Services {
     pub hub: Hub,
     pub metrics: Metrics,
     pub clock: Arc<dyn Clock>,
-    /// Cancelled when the cluster knows this member's name and client URLs.
+    /// Cancelled when the cluster knows this member's name and client URLs, and the member has caught up. Until
+    /// then, nearly all calls are refused.
     pub published: CancellationToken,
     /// Cancelled when the member stops serving clients.
     pub draining: CancellationToken,
@@ -172,6 +173,7 @@ impl Services {
             self.is_founder,
             self.handle.clone(),
             self.state.clone(),
+            self.published.clone(),
             self.draining.clone(),
             self.metrics.server.client_requests.clone(),
         ));
@@ -299,11 +301,7 @@ impl Services {
     }
 
     fn consensus(&self) -> Consensus {
-        Consensus {
-            handle: self.handle.clone(),
-            metrics: self.metrics.clone(),
-            published: self.published.clone(),
-        }
+        Consensus { handle: self.handle.clone(), metrics: self.metrics.clone() }
     }
 }
 

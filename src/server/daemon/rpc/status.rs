@@ -52,6 +52,14 @@ pub(super) fn not_yet_listed() -> Status {
     Status::unavailable("etcdserver: member has joined but has not applied its membership entry yet")
 }
 
+pub(super) fn catching_up() -> Status {
+    with_reason(
+        Code::Unavailable,
+        ReasonCode::CatchingUp,
+        "member has not caught up with the cluster since it started; retry, or use another member",
+    )
+}
+
 /// The member is on its way into a cluster, or holds; `why` is one line.
 pub(super) fn not_running(why: &str) -> Status {
     Status::unavailable(format!("etcdserver: member is not running: {why}"))

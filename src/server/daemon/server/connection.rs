@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kvorum_tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
@@ -16,6 +17,8 @@ const HTTP2_PREFACE_BYTES: usize = 24;
 /// A stream with a deadline for its first bytes.
 pub(super) struct Connection {
     stream: Stream,
+    /// Bytes that were taken from the stream before it was served.
+    received: Bytes,
     preface_bytes_left: usize,
     deadline: Option<Pin<Box<Sleep>>>,
     /// It is held here so that a WebSocket still counts against the connection limit.
@@ -23,9 +26,22 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: Stream, permit: OwnedSemaphorePermit, timeout: Duration) -> Connection {
+    pub(super) fn new(
+        stream: Stream,
+        received: Bytes,
+        permit: OwnedSemaphorePermit,
+        timeout: Duration,
+    ) -> Connection {
         let deadline = Some(Box::pin(sleep(timeout)));
-        Connection { stream, preface_bytes_left: HTTP2_PREFACE_BYTES, deadline, _permit: permit }
+        Connection { stream, received, preface_bytes_left: HTTP2_PREFACE_BYTES, deadline, _permit: permit }
+    }
+
+    fn poll_received(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.received.is_empty() {
+            return Pin::new(&mut self.stream).poll_read(cx, buf);
+        }
+        buf.put_slice(&self.received.split_to(self.received.len().min(buf.remaining())));
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -33,7 +49,7 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled = buf.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(cx, buf);
+        let read = this.poll_received(cx, buf);
         let Some(deadline) = &mut this.deadline else { return read };
         if read.is_pending() {
             return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));

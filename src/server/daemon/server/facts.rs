@@ -22,8 +22,8 @@ pub(super) struct Running {
     pub(super) raft: Handle,
     pub(super) state: State,
     pub(super) hub: Hub,
-    /// Cancelled when the cluster knows this member's name and client URLs.
-    pub(super) published: CancellationToken,
+    /// Cancelled when the member starts serving clients.
+    pub(super) ready: CancellationToken,
     /// A linearizable read that takes longer counts as failed.
     pub(super) request_timeout: Duration,
     pub(super) quota_bytes: i64,
@@ -51,7 +51,7 @@ impl Facts for Running {
         Box::pin(async {
             let read = async {
                 self.raft.read_index().await?;
-                self.published.cancelled().await;
+                self.ready.cancelled().await;
                 Ok::<_, raft::Error>(())
             };
             match tokio::time::timeout(self.request_timeout, read).await {

@@ -167,13 +167,13 @@ impl Ports {
         listen("metrics", &config.listen.metrics, &probes, &self.probes).map(drop)
     }
 
-    /// Starts serving gRPC and Raft.
+    /// Starts serving Raft and gRPC. Most calls are refused until the member is ready.
     pub(super) fn go_live(&self, config: &Config, identity: &Identity, member: &Member, metrics: &Metrics) {
         self.facts.replace(Arc::new(Running {
             raft: member.raft.clone(),
             state: member.state.clone(),
             hub: member.hub.clone(),
-            published: member.published.clone(),
+            ready: member.ready.clone(),
             request_timeout: config.request_timeout(),
             quota_bytes: quota_bytes(config),
         }));
@@ -185,9 +185,9 @@ impl Ports {
         // The gateway's calls are authorized by the gRPC handlers.
         let http = guarded(access.guard_http(http).merge(gateway), guard);
         if config.listen.client_http.is_empty() {
-            self.client.serve_grpc(grpc.merge(http), methods);
+            self.client.serve_grpc(grpc.merge(http), methods, member.ready.clone());
         } else {
-            self.client.serve_grpc(grpc, methods);
+            self.client.serve_grpc(grpc, methods, member.ready.clone());
             self.client_http.replace(http, Versions::Any);
         }
         let peer = self.founding_routes.clone().merge(corruption::peer_routes(member.checker.clone()));
@@ -278,7 +278,7 @@ fn services(config: &Config, identity: &Identity, member: &Member, metrics: &Met
         state: member.state.clone(),
         hub: member.hub.clone(),
         clock: Arc::clone(&member.clock),
-        published: member.published.clone(),
+        published: member.ready.clone(),
         metrics: metrics.clone(),
         draining: member.draining.clone(),
         auth: config.auth.clone(),

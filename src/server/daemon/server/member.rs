@@ -38,8 +38,8 @@ pub(super) struct Member {
     pub(super) state: State,
     pub(super) hub: Hub,
     pub(super) clock: Arc<dyn Clock>,
-    /// Cancelled when the cluster knows this member's name and client URLs.
-    pub(super) published: CancellationToken,
+    /// Cancelled when the cluster knows this member's name and client URLs, and the member has caught up.
+    pub(super) ready: CancellationToken,
     /// Cancelled when the member stops serving clients.
     pub(super) draining: CancellationToken,
     pub(super) checker: Checker,
@@ -122,7 +122,7 @@ impl Member {
             state,
             hub,
             clock,
-            published: CancellationToken::new(),
+            ready: CancellationToken::new(),
             draining: CancellationToken::new(),
             checker,
         })
@@ -166,14 +166,15 @@ impl Member {
         let client_urls: Vec<String> = config.advertise_client.iter().map(ToString::to_string).collect();
         let work = async {
             publish::attributes(&self.raft, &self.state, identity.me, &config.name, &client_urls).await;
-            self.published.cancel();
-            tracing::info!("ready to serve client requests");
             self.check_peer_urls(config, identity);
+            self.catch_up(config.heartbeat).await;
+            self.ready.cancel();
+            tracing::info!("ready to serve client requests");
             let maintenance = async {
                 publish::cluster_version(self.raft.clone(), self.state.clone()).await;
                 tokio::join!(self.compact(config), self.alarm(config)).0
             };
-            tokio::join!(maintenance, systemd::notify_when_ready(&self.raft, config.heartbeat)).0
+            tokio::join!(maintenance, systemd::notify_ready()).0
         };
         tokio::select! {
             () = stop.cancelled() => Ok(Waited::Ended(Ended::Stopped)),
@@ -188,6 +189,14 @@ impl Member {
             reason = self.raft.diverged() => Ok(Waited::Diverged(reason)),
             withdrawal = self.guard(config) => Ok(Waited::Withdrawn(withdrawal)),
             never = work => match never {},
+        }
+    }
+
+    /// Waits until the member has applied everything that was committed before it started.
+    async fn catch_up(&self, retry_after: Duration) {
+        while let Err(error) = self.raft.read_index().await {
+            tracing::warn!(%error, "not serving clients until this member has caught up with a leader");
+            tokio::time::sleep(retry_after).await;
         }
     }
 

@@ -6,8 +6,9 @@
 //!   DataDir                                  the folder is ours
 //!   bootstrap -> Identity                    who am I, in which cluster; may wait for the others
 //!   Wal, Checkpoints -> raft::start          what the disk holds is applied before anything is served
-//!   rpc::Services, health, metrics           the ports answer for real
+//!   rpc::Services, health, metrics           status, health and metrics are live
 //!   publish                                  name and client URLs go into the member list
+//!   catch up                                 clients are served from here on
 //!   ... until a signal, removal, or a fault
 //!   drain clients, then stop Raft            so that requests in flight complete
 //! ```
@@ -22,6 +23,7 @@ mod descriptors;
 mod facts;
 mod handshake;
 mod header_trace;
+mod hold;
 mod listeners;
 mod member;
 mod memory_limit;

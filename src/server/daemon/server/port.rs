@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use bytes::Bytes;
 use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -22,9 +23,9 @@ use super::coalesce;
 use super::config::Keepalive;
 use super::connection::Connection;
 use super::handshake::Handshakes;
-use super::header_trace;
 use super::socket::Listener;
 use super::unread_body::drain_on_drop;
+use super::{header_trace, hold};
 use crate::rpc::MethodTable;
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
@@ -64,26 +65,40 @@ struct Current {
     /// Checked before `routes`.
     methods: Arc<MethodTable>,
     versions: Versions,
+    /// New HTTP/2 connections are [held](hold) until this is cancelled.
+    ready: Option<CancellationToken>,
     over: CancellationToken,
 }
 
 impl Stage {
     pub(super) fn new(routes: Router, versions: Versions) -> Self {
-        let current = Current { routes, methods: Arc::default(), versions, over: CancellationToken::new() };
+        let current = Current {
+            routes,
+            methods: Arc::default(),
+            versions,
+            ready: None,
+            over: CancellationToken::new(),
+        };
         Self(Arc::new(ArcSwap::from_pointee(current)))
     }
 
     pub(super) fn replace(&self, routes: Router, versions: Versions) {
-        self.swap(routes, Arc::default(), versions);
+        self.swap(routes, Arc::default(), versions, None);
     }
 
     /// Like [`Stage::replace`], but calls the gRPC methods without the cost of the router.
-    pub(super) fn serve_grpc(&self, routes: Router, methods: MethodTable) {
-        self.swap(routes, Arc::new(methods), Versions::Any);
+    pub(super) fn serve_grpc(&self, routes: Router, methods: MethodTable, ready: CancellationToken) {
+        self.swap(routes, Arc::new(methods), Versions::Any, Some(ready));
     }
 
-    fn swap(&self, routes: Router, methods: Arc<MethodTable>, versions: Versions) {
-        let next = Current { routes, methods, versions, over: CancellationToken::new() };
+    fn swap(
+        &self,
+        routes: Router,
+        methods: Arc<MethodTable>,
+        versions: Versions,
+        ready: Option<CancellationToken>,
+    ) {
+        let next = Current { routes, methods, versions, ready, over: CancellationToken::new() };
         self.0.swap(Arc::new(next)).over.cancel();
     }
 
@@ -170,8 +185,19 @@ pub(super) async fn serve(
 }
 
 /// Serves one connection until its stage ends. The first bytes select HTTP/1 or HTTP/2.
-pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermit, stage: Stage, http: Http) {
+pub(super) async fn serve_connection(
+    mut stream: Stream,
+    permit: OwnedSemaphorePermit,
+    stage: Stage,
+    http: Http,
+) {
     let current = stage.0.load_full();
+    let mut received = Bytes::new();
+    if let Some(ready) = current.ready.as_ref().filter(|ready| !ready.is_cancelled()) {
+        let request = tokio::time::timeout(http.header_timeout, hold::wait_for_request(&mut stream, ready));
+        let Some(Ok(Ok(bytes))) = current.over.run_until_cancelled(request).await else { return };
+        received = bytes;
+    }
     let is_tls = stream.is_tls();
     let identity = stream.peer_names().map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
@@ -190,7 +216,7 @@ pub(super) async fn serve_connection(stream: Stream, permit: OwnedSemaphorePermi
             None => Box::pin(routes.call(request)).right_future(),
         }
     });
-    let (stream, output) = coalesce::wrap(Connection::new(stream, permit, http.header_timeout));
+    let (stream, output) = coalesce::wrap(Connection::new(stream, received, permit, http.header_timeout));
     let io = TokioIo::new(stream);
     let ended = match current.versions {
         // `serve_connection_with_upgrades` would ignore `http1_only`.

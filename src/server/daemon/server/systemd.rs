@@ -5,17 +5,10 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::time::Duration;
 
-use kvorum_raft::Handle;
-
-/// Sends `READY=1` to `$NOTIFY_SOCKET` once the member has reached a quorum, as etcd does. A rolling restart
-/// with `systemctl restart` relies on that.
-pub(super) async fn notify_when_ready(raft: &Handle, retry_after: Duration) {
+/// Sends `READY=1` to `$NOTIFY_SOCKET`, if it is set.
+pub(super) async fn notify_ready() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
-    while raft.read_index().await.is_err() {
-        tokio::time::sleep(retry_after).await;
-    }
     match send(&socket, b"READY=1").await {
         Ok(()) => tracing::info!("successfully notified init daemon"),
         Err(error) => tracing::error!(%error, ?socket, "failed to notify systemd for readiness"),

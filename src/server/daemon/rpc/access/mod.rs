@@ -33,8 +33,10 @@ use self::caller::Credentials;
 use self::jwt::Jwt;
 pub use self::options::AuthOptions;
 use self::options::TokenKind;
+use self::rules::Freshness;
 pub(super) use self::rules::Guarded;
 use self::workers::Workers;
+use super::status;
 
 static TOKEN: HeaderName = HeaderName::from_static("token");
 
@@ -120,12 +122,30 @@ impl Access {
     /// Checks that the caller may make the request. Before it denies one, the member catches up with the leader,
     /// because the permission may have just been granted through another member.
     pub(super) async fn authorize(&self, caller: &Caller, request: &impl Guarded) -> Result<(), Status> {
+        let freshness = request.freshness();
+        // The operator's permissions do not depend on the auth store.
+        if freshness != Freshness::Local && caller.is_operator() != Some(true) {
+            Box::pin(self.refresh(freshness)).await?;
+            return caller.check(request);
+        }
         let result = caller.check(request);
         if result.is_ok() || caller.is_service() {
             return result;
         }
         Box::pin(self.catch_up()).await;
         caller.check(request)
+    }
+
+    /// Applies the changes to the auth store that this member has missed.
+    async fn refresh(&self, freshness: Freshness) -> Result<(), Status> {
+        let handle = &self.inner.handle;
+        if freshness == Freshness::Current {
+            return handle.read_index().await.map_err(status::of_raft);
+        }
+        if handle.status().leader.is_some() {
+            self.catch_up().await;
+        }
+        Ok(())
     }
 
     async fn find_session(&self, token: &str) -> Option<Credentials> {

@@ -7,6 +7,17 @@ use kvorum_state::auth::Mode::{Read, Write};
 use kvorum_state::auth::{AuthError, Policy};
 use kvorum_state::mvcc::KeyRange;
 
+/// How recent the auth state must be to authorize a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::rpc) enum Freshness {
+    /// The request is checked again when it is applied, or after its handler has read.
+    Local,
+    /// The request is about one member, which must respond even without a quorum.
+    CurrentIfPossible,
+    /// The request changes the cluster, and applying it does not always check the user.
+    Current,
+}
+
 /// A request with an access rule. The default rule requires the root role.
 pub(in crate::rpc) trait Guarded: Sync {
     /// Returns whether the request ignores credentials, including invalid ones.
@@ -23,6 +34,10 @@ pub(in crate::rpc) trait Guarded: Sync {
     /// not auth is enabled.
     fn needs_operator(&self) -> bool {
         false
+    }
+
+    fn freshness(&self) -> Freshness {
+        Freshness::Local
     }
 
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
@@ -65,13 +80,30 @@ rule!([pb::HashKvRequest, pb::SnapshotRequest] {
     fn allows_backup(&self) -> bool {
         true
     }
+
+    fn freshness(&self) -> Freshness {
+        Freshness::CurrentIfPossible
+    }
+});
+
+rule!([pb::DefragmentRequest, pb::HashRequest, pb::MoveLeaderRequest] {
+    fn freshness(&self) -> Freshness {
+        Freshness::CurrentIfPossible
+    }
+});
+
+rule!([
+    pb::CompactionRequest,
+    pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
+] {
+    fn freshness(&self) -> Freshness {
+        Freshness::Current
+    }
 });
 
 // Root only.
 rule!([
-    pb::CompactionRequest, pb::DefragmentRequest, pb::HashRequest,
-    pb::MoveLeaderRequest, pb::DowngradeRequest,
-    pb::MemberAddRequest, pb::MemberRemoveRequest, pb::MemberUpdateRequest, pb::MemberPromoteRequest,
+    pb::DowngradeRequest,
     pb::AuthEnableRequest, pb::AuthDisableRequest,
     pb::AuthUserAddRequest, pb::AuthUserListRequest, pb::AuthUserDeleteRequest,
     pb::AuthUserChangePasswordRequest, pb::AuthUserGrantRoleRequest, pb::AuthUserRevokeRoleRequest,
@@ -175,6 +207,11 @@ impl Guarded for pb::LeaseLeasesRequest {
 impl Guarded for pb::AlarmRequest {
     fn allows_backup(&self) -> bool {
         self.action == i32::from(pb::alarm_request::AlarmAction::Get)
+    }
+
+    fn freshness(&self) -> Freshness {
+        let is_get = self.action == i32::from(pb::alarm_request::AlarmAction::Get);
+        if is_get { Freshness::Local } else { Freshness::Current }
     }
 
     fn check(&self, policy: &Policy<'_>) -> Result<(), AuthError> {
