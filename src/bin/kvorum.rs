@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use kvorum::server::config::{Config, NotStarted};
 use kvorum::server::{self, Ended};
-use kvorum::telemetry::logs;
+use kvorum::telemetry::{logs, panics};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -26,6 +26,7 @@ fn main() -> ExitCode {
     if let Err(error) = logs::init(&config.logs) {
         return refuse(&NotStarted::Invalid(error.to_string()));
     }
+    panics::exit_on_panic();
     let runtime = match server::api_runtime(config.api_threads) {
         Ok(runtime) => runtime,
         Err(error) => return refuse(&NotStarted::Invalid(error.to_string())),

@@ -5,3 +5,5 @@ pub mod health;
 pub mod http_guard;
 pub mod logs;
 pub mod metrics;
+#[doc(hidden)]
+pub mod panics;
