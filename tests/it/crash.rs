@@ -143,7 +143,9 @@ fn a_member_that_is_gone_is_told_of_once_and_met_soon_when_it_returns() {
             let log = cluster.members[leader].log_text();
             let told = log.lines().skip(before).filter(|line| line.contains(&about));
             let told = told.map(str::to_owned).collect::<Vec<_>>();
-            let back = told.iter().position(|line| line.contains("\"msg\":\"connected to peer\""));
+            let back = told.iter().position(|line| {
+                line.contains("\"msg\":\"established TCP streaming connection with remote peer\"")
+            });
             // What a busy machine costs the new connection is of no matter here.
             back.map(|at| told[..=at].to_vec()).ok_or_else(|| format!("{told:?}"))
         })

@@ -157,3 +157,34 @@ async fn families(bench: &Bench, plan: Plan) -> BTreeMap<String, String> {
     let types = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     types.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect()
 }
+
+#[test]
+fn requests_of_shell_scripts_are_served() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+        let cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+        // Like nc, this closes its sending side after the request.
+        let send = async |path: &str, headers: &str| {
+            let address = cluster.members[0].client_url.trim_start_matches("http://");
+            let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+            stream.write_all(format!("GET {path} HTTP/1.0\r\n{headers}\r\n").as_bytes()).await.unwrap();
+            stream.shutdown().await.unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            response
+        };
+        let many: String = (0..120).map(|number| format!("x-{number}: v\r\n")).collect();
+        for headers in ["", &many].repeat(10) {
+            let response = send("/version", headers).await;
+            assert!(response.contains(" 200 OK") && response.ends_with('}'), "{response}");
+        }
+        for path in ["/version", "/health?serializable=true", "/readyz", "/metrics", "/v3/kv/range"] {
+            let response = send(&format!("/{path}"), "").await;
+            assert!(
+                response.contains(" 307 ") && response.contains(&format!("location: {path}\r\n")),
+                "{response}"
+            );
+        }
+    });
+}

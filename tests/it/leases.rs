@@ -72,6 +72,19 @@ fn a_deposed_leader_does_not_expire_a_lease_that_was_renewed_elsewhere() {
 }
 
 #[test]
+fn a_keys_only_range_returns_the_lease() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let cluster = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await;
+        let client = cluster.client();
+        let lease = grant(&client, LIMIT).await;
+        client.put(&pb::PutRequest { lease, ..put_request("lock", "holder") }).await.unwrap();
+        let request = pb::RangeRequest { keys_only: true, ..crate::range_request("lock") };
+        let found = range(&client, &request).await.kvs.remove(0);
+        assert_eq!((found.lease, found.value.len()), (lease, 0));
+    });
+}
+
+#[test]
 fn revoking_100_000_keys_keeps_the_leader() {
     our_story(Turn::Alone, LIMIT, async |bench| {
         let mut cluster = Cluster::form(bench, Plan::default()).await;

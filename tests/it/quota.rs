@@ -12,7 +12,9 @@ use kvorum::types::MemberId;
 use crate::common::bench::{Turn, our_story};
 use crate::common::call::{answer, may_pass, range};
 use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::PATIENCE;
 use crate::common::tools::tool;
+use crate::common::wait::{holds, until};
 use crate::http::COMPACTED;
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
@@ -105,4 +107,21 @@ async fn make_room(client: &Client, prefix: &str, last: i64) {
     for alarm in answer(async || client.alarms().await).await.expect("alarms are listed").alarms {
         answer(async || client.disarm(&alarm).await).await.expect("disarmed");
     }
+}
+
+#[test]
+fn a_member_above_its_own_quota_raises_the_alarm_for_writes_through_another() {
+    our_story(Turn::Shared, Duration::from_secs(60), async |bench| {
+        let mut cluster = Cluster::prepare(bench, Plan { members: 2, ..Plan::default() });
+        cluster.members[0].flags.push(format!("--quota-backend-bytes={VALUE_BYTES}"));
+        cluster.start().await;
+        let (small, client) = (cluster.members[0].id().await, cluster.members[1].client());
+        put(client, "large", vec![b'x'; 2 * VALUE_BYTES]).await.unwrap();
+        until("the alarm", PATIENCE, async || {
+            let list = client.call(&pb::AlarmRequest::default()).await.map_err(|error| error.to_string())?;
+            holds(list.alarms.iter().map(|alarm| alarm.member_id).eq([small.0]), list)
+        })
+        .await;
+        assert_eq!(put(client, "more", Vec::new()).await.unwrap_err().text(), Some(FULL));
+    });
 }

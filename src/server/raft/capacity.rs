@@ -1,4 +1,4 @@
-//! Raises the NOSPACE alarm before this member runs out of disk space or memory.
+//! Raises the NOSPACE alarm before this member runs out of disk space or memory, and when it exceeds its quota.
 //!
 //! Every member checks itself, because a follower must store what other members accept. The alarm stops puts in the
 //! whole cluster, while deletes, compaction and defragmentation use the reserve that is left.
@@ -26,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Resources {
     /// The memory limit of the process.
     pub memory_bytes: Option<u64>,
-    /// Space is reclaimed sooner when the database size approaches this quota.
+    /// The space quota. Space is reclaimed sooner when the database size approaches it.
     pub quota_bytes: Option<u64>,
     /// One for each volume.
     pub ballasts: Vec<Ballast>,
@@ -141,12 +141,34 @@ impl Shortage {
 
 /// Checks the member's resources until it stops.
 pub(super) async fn monitor(shared: Arc<Shared>) {
+    let mut size = shared.state.store().size_in_use_in_bytes();
     loop {
-        if let Err(error) = check(&shared).await {
+        let before = std::mem::replace(&mut size, shared.state.store().size_in_use_in_bytes());
+        // As in etcd, a disarmed alarm returns only with the next write.
+        let quota = if size > before { check_quota(&shared).await } else { Ok(()) };
+        if let Err(error) = check(&shared).await.and(quota) {
             tracing::warn!(%error, "failed to raise the NOSPACE alarm");
         }
         let _ = timeout(CHECK_INTERVAL, shared.capacity.due.notified()).await;
     }
+}
+
+/// Raises the alarm if writes through other members, whose quotas may be larger, have exceeded this member's.
+async fn check_quota(shared: &Shared) -> Result<(), Error> {
+    let Some(quota) = shared.capacity.resources.quota_bytes else { return Ok(()) };
+    let alarm = Alarm { member: shared.me, kind: AlarmKind::NoSpace };
+    let excess_size = || {
+        let is_raised = shared.state.alarms().contains(&alarm);
+        Some(shared.state.store().size_in_use_in_bytes()).filter(|size| *size > quota && !is_raised)
+    };
+    if excess_size().is_none() {
+        return Ok(());
+    }
+    // A member that is catching up may be replaying data that was compacted later.
+    shared.reads.wait().await?;
+    let Some(size) = excess_size() else { return Ok(()) };
+    tracing::warn!("quota-size-bytes" = quota, "size-bytes" = size, "space quota exceeded; raising alarm");
+    shared.propose(Command::RaiseAlarm(alarm), usize::MAX).await.map(drop)
 }
 
 /// Refuses a put before it is proposed. A put that is refused only when it is applied still fills the WAL.

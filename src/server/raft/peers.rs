@@ -139,7 +139,8 @@ impl Peer {
     pub(super) fn connected(&self, levels: MemberLevels) {
         *self.health.lock() =
             Health { active_since: Some(Instant::now()), levels: Some(levels), ..Health::default() };
-        tracing::info!(peer = %self.id, "connected to peer");
+        // etcd's text, which start scripts wait for.
+        tracing::info!(peer = %self.id, "established TCP streaming connection with remote peer");
     }
 
     pub(super) fn disconnected(&self, reason: &std::io::Error) {

@@ -9,6 +9,8 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use super::fs::{Disk, Fs, Space};
 
+pub(super) const BALLAST_FILE: &str = "ballast";
+
 /// The ballast file of one directory, whether or not it exists.
 #[derive(Clone, Debug)]
 pub struct Ballast {
@@ -59,6 +61,6 @@ impl Ballast {
     }
 
     fn path(&self) -> PathBuf {
-        self.directory.join("ballast")
+        self.directory.join(BALLAST_FILE)
     }
 }

@@ -9,6 +9,9 @@ use super::etcd_files;
 use super::fs::{Disk, Fs};
 use super::staging::Staging;
 
+pub(super) const LOCK_FILE: &str = "lock";
+pub(super) const ETCD_GUARD_FILE: &str = "proxy";
+
 /// A data folder held by this process; the lock goes with the value.
 #[derive(Debug)]
 pub struct DataDir {
@@ -40,6 +43,13 @@ impl DataDir {
         let wal = wal_path(root, wal_dir);
         Staging::resume(root, wal_dir).map_err(io_error)?;
         refuse_foreign(root, &wal)?;
+        if !member.exists() && root.join(ETCD_GUARD_FILE).is_file() {
+            tracing::warn!(
+                data_dir = %root.display(),
+                "the member directory was removed, so this member starts without data; if you meant to restore \
+                 a snapshot, stop the member, delete the data directory and restore again"
+            );
+        }
         let disk = Disk::default();
         for folder in [&member.join("snap"), &wal] {
             disk.create_folder(folder).map_err(io_error)?;
@@ -48,7 +58,7 @@ impl DataDir {
             .create(true)
             .truncate(false)
             .write(true)
-            .open(root.join("lock"))
+            .open(root.join(LOCK_FILE))
             .map_err(io_error)?;
         match lock.try_lock() {
             Ok(()) => {
@@ -109,7 +119,7 @@ pub(super) fn wal_path(root: &Path, wal_dir: Option<&Path>) -> PathBuf {
 /// etcd would find none of its own files here and overwrite the WAL directory. It exits first if its data
 /// directory contains both `member` and `proxy`.
 fn guard_against_etcd(root: &Path) -> io::Result<()> {
-    let guard = root.join("proxy");
+    let guard = root.join(ETCD_GUARD_FILE);
     if guard.exists() {
         return Ok(());
     }

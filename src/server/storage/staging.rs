@@ -12,6 +12,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::ballast::BALLAST_FILE;
+use super::data_dir::{ETCD_GUARD_FILE, LOCK_FILE};
 use super::etcd_files::{lock, segment_names};
 use super::fs::{Disk, Fs};
 use super::segments::Segments;
@@ -29,9 +31,15 @@ pub struct Staging {
 }
 
 impl Staging {
-    /// Returns whether `root` is missing, empty or contains only an interrupted restore.
+    /// Returns whether `root` is missing, or contains only an interrupted restore and the files that a stopped
+    /// member leaves beside its `member` directory.
     pub fn is_vacant(root: &Path) -> bool {
-        let is_ignored = |name: &String| name == STAGING || name == "lost+found";
+        let is_ignored = |name: &String| match name.as_str() {
+            STAGING | "lost+found" => true,
+            LOCK_FILE => lock(&root.join(name)).is_ok(),
+            ETCD_GUARD_FILE | BALLAST_FILE => root.join(name).is_file(),
+            _ => false,
+        };
         Disk::default().list(root).is_ok_and(|names| names.iter().all(is_ignored))
     }
 
@@ -169,6 +177,19 @@ mod tests {
         assert!(Staging::is_vacant(root.path()));
         stage(root.path()).commit().unwrap();
         assert!(!DataDir::open(root.path(), None).unwrap().snap().join("partial").exists());
+    }
+
+    #[test]
+    fn a_directory_without_its_member_is_vacant_once_the_server_has_stopped() {
+        let root = tempfile::tempdir().unwrap();
+        let data = DataDir::open(root.path(), None).unwrap();
+        write(root.path().join(BALLAST_FILE), "");
+        fs::remove_dir_all(data.member()).unwrap();
+        assert!(!Staging::is_vacant(root.path()));
+        drop(data);
+        assert!(Staging::is_vacant(root.path()));
+        write(root.path().join("other"), "");
+        assert!(!Staging::is_vacant(root.path()));
     }
 
     #[test]

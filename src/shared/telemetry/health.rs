@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use kvorum_core::flags::GoDuration;
@@ -25,7 +25,7 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::http_guard::plain;
+use super::http_guard::{plain, redirect_to_clean_path};
 use super::metrics::Metrics;
 
 /// What the server says about itself when it is asked. Errors are the texts that clients would see.
@@ -85,6 +85,8 @@ pub fn routes(facts: Latest, metrics: Metrics) -> Router {
 /// What `--listen-metrics-urls` serves: probes and metrics.
 pub fn metrics_routes(facts: Latest, metrics: Metrics) -> Router {
     let mut router = Router::new().route("/health", any(health)).route("/metrics", any(show_metrics));
+    // Clients produce `//version` by appending a path to an endpoint with a trailing slash.
+    router = router.route("//{*path}", any(async |uri: Uri| redirect_to_clean_path(&uri)));
     for probe in [&LIVEZ, &READYZ] {
         router = router.route(
             &format!("/{}", probe.kind),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, Version, header};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 
 /// What is let through; None lets everything through.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +29,20 @@ pub fn guarded(routes: Router, guard: Guard) -> Router {
 /// etcd's 404.
 pub async fn not_found() -> Response {
     plain(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// Redirects to the same path without repeated slashes, as Go's `ServeMux` does.
+#[doc(hidden)]
+pub fn redirect_to_clean_path(uri: &Uri) -> Response {
+    // A browser would take `/\host` for another host.
+    let mut target = uri.path().replace('\\', "%5C");
+    while target.contains("//") {
+        target = target.replace("//", "/");
+    }
+    if let Some(query) = uri.query() {
+        target = format!("{target}?{query}");
+    }
+    Redirect::temporary(&target).into_response()
 }
 
 /// A text as Go's `http.Error` sends it.
@@ -126,6 +140,14 @@ mod tests {
         assert_eq!(response.status(), StatusCode::OK);
         let response = answer(Guard::default(), "GET", "/nothing", &[]).await;
         assert_eq!((response.status(), cors(&response)), (StatusCode::NOT_FOUND, Some("*")));
+    }
+
+    #[test]
+    fn a_redirect_keeps_the_query_and_stays_on_this_host() {
+        for (path, expected) in [("//health?a=//", "/health?a=//"), ("////a//b", "/a/b"), ("//\\a", "/%5Ca")]
+        {
+            assert_eq!(redirect_to_clean_path(&path.parse().unwrap()).headers()[header::LOCATION], expected);
+        }
     }
 
     #[tokio::test]

@@ -51,7 +51,11 @@ fn malformed_grpc_paths_are_not_served() {
             {
                 let response = anonymous.send("POST", &variant, true, request.clone()).await;
                 let is_unimplemented = response.headers().get("grpc-status").is_some_and(|code| code == "12");
-                assert!(is_unimplemented || response.status() == 404, "{variant}: {response:?}");
+                let is_redirected = response.status() == 307 && response.headers()["location"] == *path;
+                assert!(
+                    is_unimplemented || is_redirected || response.status() == 404,
+                    "{variant}: {response:?}"
+                );
             }
         }
         // hyper cannot send a path without a leading slash.

@@ -225,3 +225,23 @@ fn a_restored_cluster_has_a_new_history_id() {
         assert_eq!((before.since_revision, after.since_revision), (1, 2));
     });
 }
+
+#[test]
+fn a_restore_replaces_a_removed_member_directory_and_an_empty_start_warns() {
+    const WARNING: &str = "the member directory was removed";
+    test(async |bench| {
+        let (file, mut member) = (small_snapshot(bench, "v").await, single(bench, "kvorum"));
+        start(&mut member).await;
+        member.stop().await;
+        fs::remove_dir_all(member.data_dir.join("member")).unwrap();
+        restore("kvorumctl", &file, &member, "").await.unwrap();
+        start(&mut member).await;
+        assert_eq!(etcdctl(&member, "get k").await, "k\nv\n");
+        assert!(!member.log_text().contains(WARNING));
+
+        member.stop().await;
+        fs::remove_dir_all(member.data_dir.join("member")).unwrap();
+        start(&mut member).await;
+        assert!(member.log_text().contains(WARNING));
+    });
+}

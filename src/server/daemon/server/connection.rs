@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,14 +13,28 @@ use tokio::time::{Sleep, sleep};
 
 /// hyper reads up to this many bytes, without a timeout, to choose between HTTP/1 and HTTP/2.
 const HTTP2_PREFACE_BYTES: usize = 24;
+/// How long a GET request may still be answered after its client has closed the sending side, as `nc` does.
+///
+/// hyper drops a request at the end of the stream. Its `half_close` option would instead keep the gateway's watches,
+/// locks and writes running after their client has gone.
+const HALF_CLOSE_GRACE: Duration = Duration::from_secs(1);
 
-/// A stream with a deadline for its first bytes.
+/// What the client has sent since the last write.
+enum Unanswered {
+    Nothing,
+    Get,
+    Other,
+}
+
+/// A stream with a deadline for its first bytes, and a grace period at its end.
 pub(super) struct Connection {
     stream: Stream,
     /// Bytes that were taken from the stream before it was served.
     received: Bytes,
     preface_bytes_left: usize,
     deadline: Option<Pin<Box<Sleep>>>,
+    unanswered: Unanswered,
+    grace: Option<Pin<Box<Sleep>>>,
     /// It is held here so that a WebSocket still counts against the connection limit.
     _permit: OwnedSemaphorePermit,
 }
@@ -33,7 +47,30 @@ impl Connection {
         timeout: Duration,
     ) -> Connection {
         let deadline = Some(Box::pin(sleep(timeout)));
-        Connection { stream, received, preface_bytes_left: HTTP2_PREFACE_BYTES, deadline, _permit: permit }
+        Connection {
+            stream,
+            received,
+            preface_bytes_left: HTTP2_PREFACE_BYTES,
+            deadline,
+            unanswered: Unanswered::Nothing,
+            grace: None,
+            _permit: permit,
+        }
+    }
+
+    /// Reads, and delays the end of the stream if a GET request is unanswered.
+    fn poll_with_grace(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.grace.is_none() {
+            let filled = buf.filled().len();
+            ready!(self.poll_received(cx, buf))?;
+            match (&self.unanswered, &buf.filled()[filled..]) {
+                (Unanswered::Get, []) => self.grace = Some(Box::pin(sleep(HALF_CLOSE_GRACE))),
+                (Unanswered::Nothing, [b'G', b'E', b'T', b' ', ..]) => self.unanswered = Unanswered::Get,
+                (Unanswered::Nothing, _) => self.unanswered = Unanswered::Other,
+                _ => {}
+            }
+        }
+        self.grace.as_mut().map_or(Poll::Ready(Ok(())), |grace| grace.as_mut().poll(cx).map(Ok))
     }
 
     fn poll_received(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
@@ -49,7 +86,7 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled = buf.filled().len();
-        let read = this.poll_received(cx, buf);
+        let read = this.poll_with_grace(cx, buf);
         let Some(deadline) = &mut this.deadline else { return read };
         if read.is_pending() {
             return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
@@ -64,6 +101,7 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.unanswered = Unanswered::Nothing;
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -72,6 +110,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.unanswered = Unanswered::Nothing;
         Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 

@@ -33,6 +33,8 @@ use crate::rpc::MethodTable;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The size limit for a call's metadata, as in grpc-go.
 const METADATA_BYTES_MAX: u32 = 16 << 20;
+/// hyper's default is 100, and etcd limits only their size.
+const HTTP1_HEADERS_MAX: usize = 1000;
 /// Calls that a client may cancel while the server is stalled. Beyond this, h2 closes the connection.
 const CANCELLED_CALLS_MAX: usize = 65_536;
 const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -265,7 +267,11 @@ fn builder(http: Http) -> Builder<TokioExecutor> {
         .max_local_error_reset_streams(None)
         .keep_alive_interval(http.keepalive.interval)
         .keep_alive_timeout(http.keepalive.timeout);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(http.header_timeout);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(http.header_timeout)
+        .max_headers(HTTP1_HEADERS_MAX);
     builder
 }
 

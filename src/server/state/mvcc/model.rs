@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kvorum_core::types::{LeaseId, Revision};
+use kvorum_core::types::Revision;
 use kvorum_proto::mvccpb;
 use prost::Message;
 
@@ -315,7 +315,6 @@ fn read(map: &Map, now: Revision, op: &RangeOp) -> RangeResult {
     if op.keys_only {
         for kv in &mut kvs {
             kv.value = Bytes::new();
-            kv.lease = LeaseId(0);
         }
     }
     RangeResult { revision: now, kvs, count, more }

@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 
-use kvorum_core::types::{LeaseId, Revision};
+use kvorum_core::types::Revision;
 
 use super::entry::Entry;
 use super::op::{KeyValue, RangeOp, RangeResult, Sort, SortTarget};
@@ -32,15 +32,12 @@ pub struct PlannedRange {
     pub count: i64,
     pub more: bool,
     pub keys_only: bool,
-    /// etcd serves `keys_only` from its index, which has no leases, unless it sorts by value.
-    has_leases: bool,
 }
 
 impl PlannedRange {
     /// Returns an entry as the response shows it, but without its value.
     pub fn head(&self, entry: &Entry) -> KeyValue {
-        let kv = entry.head();
-        KeyValue { lease: if self.has_leases { kv.lease } else { LeaseId(0) }, ..kv }
+        entry.head()
     }
 
     /// Reads the values. May wait for the disk.
@@ -89,8 +86,7 @@ pub(super) fn plan(view: &mut impl View, op: &RangeOp, count: Count) -> Result<P
     if entries.capacity() - entries.len() > SPARE_ENTRIES_MAX {
         entries.shrink_to_fit();
     }
-    let has_leases = !op.keys_only || op.sort.is_some_and(|sort| sort.target == SortTarget::Value);
-    Ok(PlannedRange { revision: now, entries, count, more, keys_only: op.keys_only, has_leases })
+    Ok(PlannedRange { revision: now, entries, count, more, keys_only: op.keys_only })
 }
 
 /// Returns the revision that a range reads.

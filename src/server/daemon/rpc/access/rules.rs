@@ -251,5 +251,7 @@ impl Guarded for HttpRoute<'_> {
         matches!(self.0, "/health" | "/livez" | "/readyz" | "/metrics" | "/version" | "/kvorum/state")
             || self.0.starts_with("/livez/")
             || self.0.starts_with("/readyz/")
+            // These are only redirected.
+            || self.0.starts_with("//")
     }
 }

@@ -23,7 +23,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::any;
 use futures::{StreamExt, stream};
 use http::{HeaderValue, Method, StatusCode, header};
-use kvorum_telemetry::http_guard::plain;
+use kvorum_telemetry::http_guard::{plain, redirect_to_clean_path};
 use kvorum_tls::PeerIdentity;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
@@ -69,7 +69,7 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     }
     let path = request.uri().path();
     if path.contains("//") {
-        return Redirect::temporary(&path.replace("//", "/")).into_response();
+        return redirect_to_clean_path(request.uri());
     }
     let result = match table::find(path) {
         None => Err(Status::not_found("Not Found")),
