@@ -10,7 +10,8 @@
 //!
 //! A proposal is sent once a term. It is sent anew only when it is certain that the first sending
 //! came to nothing: the leader refused it, or this member applied the first entry of a later term
-//! without having met it. So no write is applied twice.
+//! without having met it. So no write is applied twice. A queued proposal whose caller has gone is dropped, so that it
+//! cannot overwrite what the client has since written through another member.
 //!
 //! Every member tells proposals that come twice by their numbers, and knows the last [`PROPOSAL_WINDOW`] of them. So no more than
 //! that wait here at a time, they are sent in the order of their numbers, and one that has fallen so far behind what was
@@ -149,7 +150,7 @@ impl Proposals {
         self.queued.notified().await;
     }
 
-    /// Everything queued, in order, marked as sent in `term`.
+    /// Returns the queued proposals that are still awaited, in order, and marks them as sent in `term`.
     pub(super) fn take(&self, term: u64) -> Vec<Outgoing> {
         let mut table = self.table.lock();
         let Table { waiting: all, queue, sent_through, .. } = &mut *table;
@@ -158,6 +159,10 @@ impl Proposals {
         let mut outgoing = Vec::with_capacity(queue.len());
         for sequence in queue {
             let Entry::Occupied(mut entry) = all.entry(sequence) else { continue };
+            if entry.get().answer.is_closed() {
+                entry.remove();
+                continue;
+            }
             if *sent_through >= sequence + PROPOSAL_WINDOW {
                 // In no log; who asked may have gone.
                 let _ = entry.remove().answer.send(Err(Error::LeaderChanged));
@@ -313,6 +318,17 @@ mod tests {
         let (proposals, sequence, _answered) = proposals_with_one();
         proposals.answer([(sequence, Err(Error::Timeout))]);
         assert!(!proposals.is_awaited(sequence));
+    }
+
+    #[test]
+    fn a_cancelled_proposal_is_neither_sent_nor_sent_again() {
+        let (proposals, _, sent) = proposals_with_one();
+        drop(add(&proposals));
+        assert_eq!(taken(&proposals, 4), 1);
+        drop(sent);
+        proposals.term_began(5);
+        assert_eq!(taken(&proposals, 5), 0);
+        assert!(proposals.table.lock().waiting.is_empty());
     }
 
     #[test]

@@ -166,6 +166,9 @@ fn leader_changed(shared: &Arc<Shared>, status: &Status) {
         Some(leader) => tracing::info!(%leader, term = %status.term, "leader elected"),
         None => tracing::warn!(term = %status.term, "no leader"),
     }
+    if !status.is_leader() {
+        shared.lease_timers.interrupt();
+    }
     shared.proposals.unpark();
 }
 

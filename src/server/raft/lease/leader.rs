@@ -1,6 +1,7 @@
 //! The leader's lease work: renewals, expiry and ticks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -21,14 +22,23 @@ const EXPIRY_BATCH: usize = 256;
 /// The time between ticks doubles from [`POLL_INTERVAL`] up to this, so about half of even a short term counts.
 const TICK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// The lessor and the time at which it took over. Locked before the lease table.
 #[derive(Default)]
-pub(crate) struct Timers(Mutex<Option<(Lessor, Instant)>>);
+pub(crate) struct Timers {
+    /// The lessor and the time at which it took over. Locked before the lease table.
+    lessor: Mutex<Option<(Lessor, Instant)>>,
+    /// This member has stopped leading since the lessor was last used.
+    is_interrupted: AtomicBool,
+}
 
 impl Timers {
     /// Discards the lessor. The next use creates one from the lease table.
     pub(crate) fn reset(&self) {
-        self.0.lock().take();
+        self.lessor.lock().take();
+    }
+
+    /// Records that this member does not lead. A leader that loses its quorum keeps its term, and may lead again in it.
+    pub(crate) fn interrupt(&self) {
+        self.is_interrupted.store(true, Ordering::Release);
     }
 }
 
@@ -40,9 +50,14 @@ fn leading_term(shared: &Shared) -> Option<Term> {
 
 /// Runs `action` with the lessor and its clock, if this member still leads in `term`.
 fn with_lessor<T>(shared: &Shared, term: Term, action: impl FnOnce(&mut Lessor, Duration) -> T) -> Option<T> {
-    let mut timers = shared.lease_timers.0.lock();
+    let mut timers = shared.lease_timers.lessor.lock();
     leading_term(shared).filter(|current| *current == term)?;
     timers.take_if(|(lessor, _)| lessor.term() != term);
+    if shared.lease_timers.is_interrupted.swap(false, Ordering::AcqRel)
+        && let Some((lessor, start)) = &mut *timers
+    {
+        lessor.resume(&shared.state.leases(), start.elapsed(), shared.timing.election);
+    }
     let (lessor, start) = timers.get_or_insert_with(|| {
         (Lessor::new(term, &shared.state.leases(), shared.timing.election), Instant::now())
     });
@@ -68,7 +83,7 @@ pub(crate) fn observe(shared: &Shared, outcome: &Outcome) {
     if let Some(term) = leading_term(shared) {
         with_lessor(shared, term, |_, _| {});
     }
-    if let Some((lessor, start)) = &mut *shared.lease_timers.0.lock() {
+    if let Some((lessor, start)) = &mut *shared.lease_timers.lessor.lock() {
         lessor.update(id, &shared.state.leases(), start.elapsed());
     }
 }
@@ -126,7 +141,7 @@ async fn wait_for_leases(shared: &Shared) -> Term {
             return term;
         }
         let term = shared.status().term;
-        shared.lease_timers.0.lock().take_if(|(lessor, _)| lessor.term() < term);
+        shared.lease_timers.lessor.lock().take_if(|(lessor, _)| lessor.term() < term);
         // The status includes the applied index, so it changes after a grant. Its sender lives as long as `shared`.
         let _ = status.changed().await;
     }
@@ -168,7 +183,9 @@ pub(crate) async fn commit_ticks(shared: Arc<Shared>) {
             let mut interval = POLL_INTERVAL;
             while !shared.state.leases().is_empty() {
                 sleep(interval).await;
-                if shared.state.leases().iter().any(|(_, lease)| !lease.is_renewed_in(term)) {
+                let has_idle = shared.state.leases().iter().any(|(_, lease)| !lease.is_renewed_in(term));
+                // The interval must not include the start of an outage, in which no client can renew.
+                if has_idle && shared.reads.wait().await.is_ok() {
                     // A lost tick only makes leases last longer after a failover.
                     let _ = propose(&shared, LeaseCommand::Tick { term, elapsed: interval }).await;
                 }

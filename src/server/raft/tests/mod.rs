@@ -18,6 +18,7 @@ use tokio::time::timeout;
 mod far;
 mod fault;
 mod feature_level;
+mod outage;
 mod storage_suite;
 
 use super::*;

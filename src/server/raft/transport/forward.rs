@@ -79,16 +79,18 @@ impl ForwardQueue {
     async fn converse(&mut self, connection: Connection, first: Batch, shared: &Shared) -> io::Error {
         let Connection { mut reader, mut writer, .. } = connection;
         let mut out = BytesMut::new();
-        let mut batch = Some(first);
+        // Clients may have given up while the connection was being dialed.
+        let mut queued = Some(first);
+        while let Some(mut batch) = queued {
+            let is_cancelled = |outgoing: &mut Outgoing| !shared.proposals.is_awaited(outgoing.sequence);
+            let cancelled = batch.proposals.extract_if(.., is_cancelled).collect();
+            give_back(shared, &Batch { term: batch.term, proposals: cancelled });
+            self.put(&batch, &mut out);
+            queued = self.batches.try_recv().ok();
+        }
         loop {
-            if let Some(batch) = batch.take() {
-                self.put(&batch, &mut out);
-                while let Ok(more) = self.batches.try_recv() {
-                    self.put(&more, &mut out);
-                }
-                if let Err(error) = writer.send(&mut out).await {
-                    return error;
-                }
+            if let Err(error) = writer.send(&mut out).await {
+                return error;
             }
             tokio::select! {
                 frame = reader.next() => match frame.and_then(Refused::get) {
@@ -96,7 +98,12 @@ impl ForwardQueue {
                     Err(error) => return error,
                 },
                 next = self.batches.recv() => match next {
-                    Some(next) => batch = Some(next),
+                    Some(next) => {
+                        self.put(&next, &mut out);
+                        while let Ok(more) = self.batches.try_recv() {
+                            self.put(&more, &mut out);
+                        }
+                    }
                     None => return io::ErrorKind::ConnectionAborted.into(),
                 },
             }

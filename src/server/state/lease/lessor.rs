@@ -39,6 +39,16 @@ impl Lessor {
         Self { term, timers, queue }
     }
 
+    /// Restarts the timers as a new leader would, after an outage that did not end the term. A lease that is expiring
+    /// stays so, because its expiry may be in the log and can still be committed.
+    pub fn resume(&mut self, table: &LeaseTable, now: Duration, grace: Duration) {
+        for (id, timer) in self.timers.iter_mut().filter(|(_, timer)| !timer.is_expiring) {
+            if let Some(lease) = table.get(*id) {
+                timer.deadline = timer.deadline.max(now + start(lease, grace).deadline);
+            }
+        }
+    }
+
     pub fn term(&self) -> Term {
         self.term
     }

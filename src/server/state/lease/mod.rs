@@ -16,7 +16,8 @@
 //!
 //! For example, a client renews a 10 s lease in term 4 and dies. Terms 5 and 6 commit ticks of 4 s each. With an
 //! election timeout of 1 s, the leader of term 7 expires the lease after 3 s. Time without a leader never counts,
-//! and no member reads another's clock.
+//! and no member reads another's clock. A leader that regains its quorum in the same term restarts its timers like a
+//! new one.
 
 mod lessor;
 mod table;

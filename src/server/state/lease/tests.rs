@@ -163,3 +163,16 @@ fn a_large_revoke_is_applied_off_the_raft_thread() {
     let expiry = Command::Lease(fixture.elect().expire(11 * SECOND, 10).remove(0));
     assert!(fixture.applier.is_long(&revoke) && fixture.applier.is_long(&expiry));
 }
+
+#[test]
+fn an_outage_restarts_a_timer_unless_its_expiry_was_proposed() {
+    let mut fixture = Fixture::new();
+    let (mut running, mut expiring) = (fixture.elect(), fixture.elect());
+    assert_eq!(expiring.expire(11 * SECOND, 10).len(), 1);
+    for lessor in [&mut running, &mut expiring] {
+        lessor.resume(&fixture.applier.state().leases(), 60 * SECOND, SECOND);
+    }
+    assert!(running.expire(70 * SECOND, 10).is_empty());
+    assert_eq!(running.expire(71 * SECOND, 10).len(), 1);
+    assert!(expiring.renew(ID, 60 * SECOND).unwrap().is_expiring);
+}
