@@ -11,6 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
+use super::failover::last_position;
 use super::shared::Shared;
 
 /// The time from which the election timeout counts. Clones share it.
@@ -71,7 +72,8 @@ pub(super) async fn run(shared: Arc<Shared>, pre_vote: bool) {
             has_campaigned_alone = is_sole_voter;
             timeout = random_timeout();
             timer.reset();
-            raft.trigger().elect(pre_vote && !is_sole_voter).await.is_ok()
+            !shared.vote_floor.admits(last_position(&shared))
+                || raft.trigger().elect(pre_vote && !is_sole_voter).await.is_ok()
         } else {
             !matches!(timeout_at(deadline, WatchReceiver::changed(&mut metrics)).await, Ok(Err(_)))
         };

@@ -6,6 +6,9 @@
 //! the same leader of the same term is down too, and campaigns only when they are a quorum together.
 //! A voter lets such a campaign pass the lease only while its own link is down ([`is_lost`]); the
 //! leader never does. The follower with the longest log goes first.
+//!
+//! The same steps replace a leader that is alive but cannot be dialed. Its heartbeats still arrive over its own
+//! connections, but the followers' reads and writes need theirs. [`withholds_pre_vote`] keeps it from winning again.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -71,12 +74,15 @@ async fn follow(shared: &Arc<Shared>, followed: Leadership) {
     let Some(peer) = shared.peers.get(followed.leader) else {
         return sleep(shared.timing.heartbeat).await;
     };
-    peer.control.until(true).await;
-    peer.control.until(false).await;
+    peer.forward.connect();
+    // The links to a new leader may still be coming up.
+    let _ = timeout(shared.timing.dial_timeout(), peer.until_usable()).await;
+    peer.until_unusable().await;
     // The others may be slow to notice or to answer. A campaign changes the term and ends this.
     let mut agreed_at = None;
-    while !peer.control.is_up() {
+    while !peer.is_usable() {
         if shared.voters().contains(&shared.me)
+            && shared.vote_floor.admits(last_position(shared))
             && let Some(ranks) = ask_quorum(shared, followed).await
         {
             // The voter with the longest log or the lowest ID goes first, and syncs its own vote before it asks
@@ -141,7 +147,7 @@ async fn ask(shared: &Shared, voter: MemberId, lost: Leadership) -> Option<Rank>
 pub(super) async fn for_peer(shared: &Shared, lost: Leadership) -> Reply {
     let breaks = async {
         match shared.peers.get(lost.leader) {
-            Some(peer) => peer.control.until(false).await,
+            Some(peer) => peer.until_unusable().await,
             None => std::future::pending().await,
         }
     };
@@ -154,9 +160,20 @@ pub(super) async fn for_peer(shared: &Shared, lost: Leadership) -> Reply {
 /// Whether our link to the leader that we follow is down, so that a campaign may pass its lease.
 pub(super) fn is_lost(shared: &Shared) -> bool {
     let followed = Leadership::of_another(&shared.status());
-    followed.and_then(|followed| shared.peers.get(followed.leader)).is_some_and(|peer| !peer.control.is_up())
+    followed.and_then(|followed| shared.peers.get(followed.leader)).is_some_and(|peer| !peer.is_usable())
 }
 
-fn last_position(shared: &Shared) -> Option<LogId> {
+/// Returns whether to refuse a pre-vote, because this member cannot dial the candidate but can dial a quorum without it.
+pub(super) async fn withholds_pre_vote(shared: &Shared, candidate: MemberId) -> bool {
+    let Some(peer) = shared.peers.get(candidate) else { return false };
+    let voters = shared.voters();
+    let is_usable =
+        |id: &&MemberId| **id == shared.me || shared.peers.get(**id).is_some_and(|peer| peer.is_usable());
+    // A candidate that has just started is being dialed back.
+    voters.iter().filter(is_usable).count() > voters.len() / 2
+        && timeout(shared.timing.heartbeat, peer.until_usable()).await.is_err()
+}
+
+pub(super) fn last_position(shared: &Shared) -> Option<LogId> {
     shared.raft().ok()?.data_metrics().borrow_watched().last_log
 }

@@ -142,6 +142,13 @@ impl Handle {
         self.shared.status().now(&self.shared)
     }
 
+    /// Returns whether this member follows a leader to which it cannot forward writes.
+    #[doc(hidden)]
+    pub fn is_forwarding_blocked(&self) -> bool {
+        let leader = self.shared.status().leader.and_then(|leader| self.shared.peers.get(leader));
+        leader.is_some_and(|leader| leader.forward.is_blocked())
+    }
+
     /// Returns the current term, at less cost than [`Handle::status`].
     #[doc(hidden)]
     pub fn term(&self) -> kvorum_core::types::Term {

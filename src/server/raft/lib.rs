@@ -79,6 +79,7 @@ mod timing;
 mod transfer;
 mod transport;
 mod types;
+mod vote_floor;
 
 pub use self::capacity::Resources;
 pub use self::change::Condition;

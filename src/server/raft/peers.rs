@@ -112,6 +112,24 @@ impl Peer {
         });
     }
 
+    /// Returns whether reads and writes could reach the peer if it were the leader.
+    pub(super) fn is_usable(&self) -> bool {
+        self.control.is_up() && !self.forward.is_blocked()
+    }
+
+    /// Resolves when [`Self::is_usable`] is true.
+    pub(super) async fn until_usable(&self) {
+        tokio::join!(self.control.until(true), self.forward.until_blocked(false));
+    }
+
+    /// Resolves when [`Self::is_usable`] is false.
+    pub(super) async fn until_unusable(&self) {
+        tokio::select! {
+            () = self.control.until(false) => {}
+            () = self.forward.until_blocked(true) => {}
+        }
+    }
+
     /// Records the URLs from the peer's handshake. They differ from the member list if the peer has moved.
     pub(super) fn set_advertised_urls(&self, urls: Vec<String>) {
         *self.advertised_urls.lock() = urls;

@@ -39,6 +39,7 @@ use super::retention::Retention;
 use super::status::{LeaderClock, Status};
 use super::transport::Names;
 use super::types::{Raft, StoredMembership, client_index};
+use super::vote_floor::VoteFloor;
 use super::{Timing, codec, lease};
 
 /// Told of every applied change, mostly on the Raft thread: it must be cheap and never wait.
@@ -84,6 +85,7 @@ pub(super) struct Shared {
     pub status: watch::Sender<Status>,
     pub leader_clock: LeaderClock,
     pub campaigns: Campaigns,
+    pub vote_floor: VoteFloor,
     /// The last applied membership; connections look again whom they talk to when it moves.
     pub memberships: watch::Sender<StoredMembership>,
     pub removed: watch::Sender<bool>,

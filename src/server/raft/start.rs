@@ -206,6 +206,7 @@ fn share(
         status: watch::Sender::new(status::Status { me: start.me, ..Default::default() }),
         leader_clock: Default::default(),
         campaigns: Default::default(),
+        vote_floor: Default::default(),
         memberships: Default::default(),
         removed: watch::Sender::new(false),
         fault: watch::Sender::new(None),

@@ -39,6 +39,11 @@ impl Timing {
         self.scaled(3)
     }
 
+    /// How long a forward or snapshot connection may be silent. Their pings queue behind large frames.
+    pub(super) fn bulk_link_timeout(&self) -> Duration {
+        self.scaled(5)
+    }
+
     pub(super) fn ping_interval(&self) -> Duration {
         self.election / 2
     }

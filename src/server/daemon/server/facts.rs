@@ -55,6 +55,10 @@ impl Facts for Running {
                 Ok::<_, raft::Error>(())
             };
             match tokio::time::timeout(self.request_timeout, read).await {
+                // Probes use this check to decide whether clients can use the member, and clients also write.
+                Ok(Ok(())) if self.raft.is_forwarding_blocked() => {
+                    Err("cannot connect to the leader to forward writes".to_owned())
+                }
                 Ok(Ok(())) => Ok(()),
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err("request timed out".to_owned()),

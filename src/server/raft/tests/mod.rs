@@ -18,6 +18,7 @@ use tokio::time::timeout;
 mod far;
 mod fault;
 mod feature_level;
+mod links;
 mod outage;
 mod storage_suite;
 
@@ -49,6 +50,7 @@ struct TestMember {
     /// Nobody answers it when it asks for names.
     nameless: Arc<AtomicBool>,
     accepted: Arc<Mutex<Vec<std::net::TcpStream>>>,
+    link_faults: links::Faults,
     wall_clock: WallClock,
     feature_levels: FeatureLevels,
     running: Option<Running>,
@@ -77,6 +79,7 @@ impl TestMember {
             isolated: Arc::default(),
             nameless: Arc::default(),
             accepted: Arc::default(),
+            link_faults: links::Faults::default(),
             wall_clock: WallClock::system(),
             feature_levels: FeatureLevels::default(),
             running: None,
@@ -141,6 +144,7 @@ impl TestMember {
             handle.clone(),
             Arc::clone(&self.isolated),
             Arc::clone(&self.accepted),
+            self.link_faults.clone(),
         ));
         self.running = Some(Running { handle, state, accepting });
     }
@@ -166,6 +170,7 @@ async fn accept(
     handle: Handle,
     isolated: Arc<AtomicBool>,
     accepted: Arc<Mutex<Vec<std::net::TcpStream>>>,
+    link_faults: links::Faults,
 ) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
@@ -174,7 +179,7 @@ async fn accept(
         }
         let stream = stream.into_std().unwrap();
         accepted.lock().push(stream.try_clone().unwrap());
-        handle.serve_peer(tokio::net::TcpStream::from_std(stream).unwrap()).await.unwrap();
+        link_faults.serve(&handle, tokio::net::TcpStream::from_std(stream).unwrap()).await;
     }
 }
 

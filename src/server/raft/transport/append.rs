@@ -35,6 +35,9 @@ pub(super) struct Append {
     idle: Option<Connection>,
     cadence: Cadence,
     lag: Lag,
+    /// How long a response may take. A lost frame looks like a slow disk or link, so this starts short, doubles
+    /// after each timeout and starts over after a quick response.
+    response_timeout: Duration,
 }
 
 /// A stream of appends under way.
@@ -68,7 +71,8 @@ struct Alarm {
 
 impl Append {
     pub(super) fn new(shared: Arc<Shared>, peer: Arc<Peer>) -> Self {
-        Self { shared, peer, idle: None, cadence: Cadence::default(), lag: Lag::default() }
+        let response_timeout = shared.timing.link_timeout();
+        Self { shared, peer, idle: None, cadence: Cadence::default(), lag: Lag::default(), response_timeout }
     }
 
     pub(super) fn stream<S>(&mut self, requests: S) -> BoxStream<'_, Answer>
@@ -94,9 +98,8 @@ impl Append {
     }
 
     /// openraft does not purge entries that are in flight, so a full WAL cannot wait long for a follower.
-    fn response_timeout(&self) -> Duration {
-        let Shared { timing, retention, .. } = &*self.shared;
-        if retention.is_full() { timing.link_timeout() } else { timing.store_timeout() }
+    fn is_overdue(&self, waited: Duration) -> bool {
+        waited >= self.response_timeout || self.shared.retention.is_full()
     }
 
     /// Dials once the control link is up, which redials by itself. Not for ever: openraft keeps the
@@ -174,11 +177,18 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
             let takes_more = !self.ended && self.under_way < WINDOW;
             tokio::select! {
                 frame = timeout(check_interval, connection.reader.next()) => match frame {
-                    Ok(frame) => return self.answered(Reply::get(frame?)?),
+                    Ok(frame) => {
+                        let reply = Reply::get(frame?)?;
+                        if waited.is_zero() && matches!(reply, Reply::Append(Ok(_))) {
+                            self.home.response_timeout = check_interval;
+                        }
+                        return self.answered(reply);
+                    }
                     Err(_) if self.under_way == 0 => {}
                     Err(late) => {
                         waited += check_interval;
-                        if waited >= self.home.response_timeout() {
+                        if self.home.is_overdue(waited) {
+                            self.home.response_timeout = self.home.shared.timing.store_timeout().min(2 * waited);
                             return Err(late.into());
                         }
                     }

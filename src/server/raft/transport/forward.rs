@@ -1,15 +1,18 @@
 //! The forward link: a follower's proposals to the leader, each batch in one frame, and back what
 //! the leader refused. Answers do not come this way: the follower answers when it applies.
+//!
+//! A follower keeps this link up even while it has no proposals, so that it knows whether writes can reach the leader.
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
+use super::PING_LEVEL;
 use super::dial::{Connection, dial};
-use super::message::{Link, Propose, Refused};
+use super::message::{Link, Propose, Refused, Request};
 use crate::peers::Peer;
 use crate::proposals::Outgoing;
 use crate::shared::Shared;
@@ -19,13 +22,19 @@ const FRAME_BYTES: usize = 1 << 20;
 
 /// The proposing end.
 #[derive(Clone)]
-pub(crate) struct Forward(mpsc::UnboundedSender<Batch>);
+pub(crate) struct Forward {
+    batches: mpsc::UnboundedSender<Batch>,
+    is_blocked: watch::Receiver<bool>,
+    wanted: Arc<Notify>,
+}
 
 /// The end that owns the connection.
 pub(crate) struct ForwardQueue {
     batches: mpsc::UnboundedReceiver<Batch>,
     /// The term of the last batch that went out.
     term: u64,
+    is_blocked: watch::Sender<bool>,
+    wanted: Arc<Notify>,
 }
 
 /// Proposals for the leader of one term.
@@ -37,12 +46,30 @@ struct Batch {
 impl Forward {
     pub(crate) fn new() -> (Self, ForwardQueue) {
         let (to_link, batches) = mpsc::unbounded_channel();
-        (Self(to_link), ForwardQueue { batches, term: 0 })
+        let (set_blocked, is_blocked) = watch::channel(false);
+        let wanted = Arc::new(Notify::new());
+        let queue = ForwardQueue { batches, term: 0, is_blocked: set_blocked, wanted: Arc::clone(&wanted) };
+        (Self { batches: to_link, is_blocked, wanted }, queue)
+    }
+
+    /// Dials the peer, which has become the leader, unless the link is up.
+    pub(crate) fn connect(&self) {
+        self.wanted.notify_one();
+    }
+
+    /// Returns whether dialing has failed for an election timeout or longer.
+    pub(crate) fn is_blocked(&self) -> bool {
+        *self.is_blocked.borrow()
+    }
+
+    /// Resolves when [`Self::is_blocked`] equals `blocked`, or the peer is closed.
+    pub(crate) async fn until_blocked(&self, blocked: bool) {
+        let _ = self.is_blocked.clone().wait_for(|is_blocked| *is_blocked == blocked).await;
     }
 
     /// Sends them once. What surely did not arrive is given back as refused.
     pub(crate) fn send(&self, shared: &Shared, term: u64, proposals: Vec<Outgoing>) {
-        if let Err(mpsc::error::SendError(batch)) = self.0.send(Batch { term, proposals }) {
+        if let Err(mpsc::error::SendError(batch)) = self.batches.send(Batch { term, proposals }) {
             give_back(shared, &batch);
         }
     }
@@ -58,29 +85,58 @@ impl ForwardQueue {
         peer.spawn(shared, async move { self.carry(&for_task, &peer_for_task).await });
     }
 
-    /// Dials when there is something to carry.
+    /// Dials if there are proposals, if the peer leads, and after a failed dial until one succeeds.
     async fn carry(&mut self, shared: &Arc<Shared>, peer: &Peer) {
-        while let Some(first) = self.batches.recv().await {
+        let mut failing_since = None;
+        loop {
+            let redial = async {
+                sleep(shared.timing.heartbeat).await;
+                peer.control.until(true).await;
+            };
+            let first = tokio::select! {
+                batch = self.batches.recv() => match batch {
+                    Some(batch) => Some(batch),
+                    None => return,
+                },
+                () = self.wanted.notified() => None,
+                () = redial, if failing_since.is_some() || shared.status().leader == Some(peer.id) => None,
+            };
+            let started = Instant::now();
             match dial(shared, peer, Link::Forward).await {
                 Ok(connection) => {
-                    let error = self.converse(connection, first, shared).await;
+                    failing_since = None;
+                    self.is_blocked.send_replace(false);
+                    let error = self.converse(connection, first, shared, peer).await;
                     tracing::debug!(peer = %peer.id, %error, "forward link closed");
                     shared.proposals.link_lost(self.term, Instant::now());
                 }
                 Err(error) => {
                     tracing::debug!(peer = %peer.id, %error, "proposals cannot be forwarded");
-                    give_back(shared, &first);
+                    if let Some(batch) = &first {
+                        give_back(shared, batch);
+                    }
+                    let is_blocked = failing_since.get_or_insert(started).elapsed() >= shared.timing.election;
+                    // A peer that is down has already been reported.
+                    if is_blocked && !self.is_blocked.send_replace(true) && peer.control.is_up() {
+                        tracing::warn!(peer = %peer.id, %error, "cannot open a connection to forward writes to peer");
+                    }
                 }
             }
         }
     }
 
     /// Carries batches until the link breaks; returns why it did.
-    async fn converse(&mut self, connection: Connection, first: Batch, shared: &Shared) -> io::Error {
+    async fn converse(
+        &mut self,
+        connection: Connection,
+        first: Option<Batch>,
+        shared: &Shared,
+        peer: &Peer,
+    ) -> io::Error {
         let Connection { mut reader, mut writer, .. } = connection;
         let mut out = BytesMut::new();
         // Clients may have given up while the connection was being dialed.
-        let mut queued = Some(first);
+        let mut queued = first.or_else(|| self.batches.try_recv().ok());
         while let Some(mut batch) = queued {
             let is_cancelled = |outgoing: &mut Outgoing| !shared.proposals.is_awaited(outgoing.sequence);
             let cancelled = batch.proposals.extract_if(.., is_cancelled).collect();
@@ -88,15 +144,31 @@ impl ForwardQueue {
             self.put(&batch, &mut out);
             queued = self.batches.try_recv().ok();
         }
+        let mut ping = interval(shared.timing.ping_interval());
+        ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Counted rather than timed, so that a pause of this process is not taken for silence.
+        let mut unanswered_pings = 0;
         loop {
             if let Err(error) = writer.send(&mut out).await {
                 return error;
             }
             tokio::select! {
                 frame = reader.next() => match frame.and_then(Refused::get) {
-                    Ok(Refused { term, sequences }) => shared.refused(term, sequences),
+                    Ok(Refused { term, sequences }) => {
+                        unanswered_pings = 0;
+                        shared.refused(term, sequences);
+                    }
                     Err(error) => return error,
                 },
+                _ = ping.tick() => {
+                    if shared.timing.ping_interval() * unanswered_pings >= shared.timing.bulk_link_timeout() {
+                        return io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond to pings");
+                    }
+                    if shared.state.feature_level() >= PING_LEVEL && shared.status().leader == Some(peer.id) {
+                        unanswered_pings += 1;
+                        Request::Ping.put(0, &mut out);
+                    }
+                }
                 next = self.batches.recv() => match next {
                     Some(next) => {
                         self.put(&next, &mut out);

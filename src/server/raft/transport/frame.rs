@@ -8,6 +8,7 @@
 //! ```
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
@@ -85,17 +86,32 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.cut()? {
                 return Ok(frame);
             }
-            if self.buffer.capacity() - self.buffer.len() < ROOM_LEAST {
-                self.buffer.reserve(READ_AHEAD);
-            }
-            let count = self.from.read_buf(&mut self.buffer).await?;
-            if count == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection"));
-            }
-            if let Some(received_bytes) = &self.received_bytes {
-                received_bytes.inc_by(count as u64);
-            }
+            self.fill().await?;
         }
+    }
+
+    /// Like [`Self::next`], but fails with `TimedOut` if no byte arrives for `silence`.
+    pub(super) async fn next_unless_silent(&mut self, silence: Duration) -> io::Result<Frame> {
+        loop {
+            if let Some(frame) = self.cut()? {
+                return Ok(frame);
+            }
+            tokio::time::timeout(silence, self.fill()).await??;
+        }
+    }
+
+    async fn fill(&mut self) -> io::Result<()> {
+        if self.buffer.capacity() - self.buffer.len() < ROOM_LEAST {
+            self.buffer.reserve(READ_AHEAD);
+        }
+        let count = self.from.read_buf(&mut self.buffer).await?;
+        if count == 0 {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection"));
+        }
+        if let Some(received_bytes) = &self.received_bytes {
+            received_bytes.inc_by(count as u64);
+        }
+        Ok(())
     }
 
     /// A frame that is in the buffer already, if there is one.

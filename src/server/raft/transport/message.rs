@@ -133,6 +133,12 @@ mod kind {
     pub(super) const SNAPSHOT_END: u8 = 32;
 }
 
+impl Frame {
+    pub(super) fn is_ping(&self) -> bool {
+        self.kind == kind::PING
+    }
+}
+
 fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
     Err(bad(format!("expected {wanted}, received a message of kind {}", frame.kind)))
 }
@@ -437,7 +443,7 @@ impl Propose {
     }
 }
 
-/// Proposals that the leader asked did not take and never will.
+/// Proposals that the leader did not take and never will. An empty list answers a ping.
 pub(super) struct Refused {
     pub term: u64,
     pub sequences: Vec<u64>,

@@ -2,8 +2,8 @@
 //!
 //! A leader has three connections to each follower: **append** (entries, several frames under way),
 //! **control** (everything small: heartbeats, votes, read indexes, membership changes, pings; kept
-//! up between all members) and, when needed, **snapshot** (one checkpoint). A follower with
-//! proposals has **forward** to the leader instead of append. So a heartbeat never queues behind
+//! up between all members) and, when needed, **snapshot** (one checkpoint). A follower
+//! has **forward** to the leader instead of append. So a heartbeat never queues behind
 //! entries, and entries never behind a snapshot.
 //!
 //! ```text
@@ -26,6 +26,8 @@ mod notice;
 mod serve;
 mod snapshot;
 
+use kvorum_core::feature::FeatureLevel;
+
 pub(super) use self::control::Control;
 pub(super) use self::forward::Forward;
 pub use self::fuzz::reencode_frames;
@@ -33,6 +35,9 @@ pub(super) use self::message::{Reply, Request};
 pub use self::names::Names;
 pub(super) use self::network::Network;
 pub(super) use self::serve::{serve, write};
+
+/// The level from which the forward and snapshot links carry pings.
+const PING_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// The first bytes of every connection between members; no HTTP request begins like this.
 pub const PREFACE: &[u8] = b"KVORUM1\n";

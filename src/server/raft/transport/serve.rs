@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use kvorum_core::types::MemberId;
 use kvorum_tls::Stream;
 use openraft::errors::ClientWriteError;
-use openraft::raft::{AppendEntriesRequest, ClientWriteResult};
+use openraft::raft::{AppendEntriesRequest, ClientWriteResult, VoteResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -79,7 +79,8 @@ async fn greet_and_serve(shared: &Arc<Shared>, mut stream: Stream) -> io::Result
         Link::Append => until(gone, serve_append(shared, reader, writer)).await,
         Link::Control => serve_control(shared, hello.from, reader, writer, gone).await,
         Link::Snapshot => {
-            until(gone, snapshot::receive(shared, &metrics.received_snapshots, reader, writer)).await
+            until(gone, snapshot::receive(shared, &metrics.received_snapshots, hello.levels, reader, writer))
+                .await
         }
         Link::Forward => until(gone, serve_forward(shared, hello.from, reader, writer)).await,
     }
@@ -146,6 +147,7 @@ fn admit_append(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> 
     }
     shared.leader_clock.hear();
     shared.election_timer.reset();
+    shared.vote_floor.raise(request.leader_commit);
     !divergence::detect(shared, request)
 }
 
@@ -220,11 +222,18 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
             }
             let prev = request.prev_log_id;
             let response = raft.append_entries(request).await.ok()?;
-            if response.is_conflict() && prev.is_none() {
-                return None;
+            if response.is_conflict() {
+                // A heartbeat refers to an entry that this member has acknowledged.
+                shared.vote_floor.raise(Some(prev?));
             }
             Reply::Append(response.into_stream_result(prev, prev))
         }
+        Request::Vote(request) | Request::PreVote(request)
+            if !shared.vote_floor.admits(request.last_log_id) =>
+        {
+            refuse_vote(shared)?
+        }
+        Request::PreVote(_) if failover::withholds_pre_vote(shared, from).await => refuse_vote(shared)?,
         Request::Vote(mut request) => {
             shared.campaigns.hear(request.vote.leader_id.term.0);
             request.leadership_transfer |= failover::is_lost(shared) || found::is_founding(shared);
@@ -247,6 +256,10 @@ async fn try_answer(shared: &Arc<Shared>, from: MemberId, request: Request) -> O
     })
 }
 
+fn refuse_vote(shared: &Shared) -> Option<Reply> {
+    Some(Reply::Vote(VoteResponse::new(shared.promise.get()?, failover::last_position(shared), false)))
+}
+
 /// Proposals go into the log if we lead in the term they are meant for; else they are refused.
 async fn serve_forward(
     shared: &Arc<Shared>,
@@ -262,7 +275,13 @@ async fn serve_forward(
     loop {
         tokio::select! {
             frame = reader.next() => {
-                let Propose { term, proposals } = Propose::get(frame?)?;
+                let frame = frame?;
+                if frame.is_ping() {
+                    Refused { term: 0, sequences: Vec::new() }.put(&mut out);
+                    writer.send(&mut out).await?;
+                    continue;
+                }
+                let Propose { term, proposals } = Propose::get(frame)?;
                 shared.peers.asked_by(from);
                 for (sequence, proposal) in proposals {
                     let refuse = refuse.clone();
