@@ -184,7 +184,8 @@ mod tests {
     #[test]
     fn a_month_takes_a_tenth_of_the_rounds() {
         // The write rate changes fivefold between day and night.
-        let segments = (0..519 * PAGE).map(|index| if index / (9 * PAGE) % 2 == 0 { 100 } else { 20 });
+        let segments =
+            (0..519 * PAGE).map(|index| if (index / (9 * PAGE)).is_multiple_of(2) { 100 } else { 20 });
         let keys = archive(&[segments.collect()]);
         let (listed, rounds) = run(&keys);
         assert!(listed == keys && rounds <= 52, "{rounds} rounds");
