@@ -35,6 +35,9 @@ fn auth_survives_snapshot_installation_and_restart() {
         })
         .await;
         let hash = root.call("Hash", json!({})).await.unwrap()["hash"].take();
+        // The leader may still hold the entries that it was sending. The other follower has purged them.
+        let third = root.at(&cluster.members[(leader + 2) % 3]).call("Status", json!({})).await.unwrap();
+        root.call("MoveLeader", json!({"targetID": third["header"]["memberId"]})).await.unwrap();
 
         for restarted in [vec![lagging], vec![0, 1, 2]] {
             restarted.iter().for_each(|index| cluster.members[*index].start());
