@@ -256,6 +256,6 @@ fn azure() {
         let token = sas_token(bench, "sr=c&sp=racwdl", signed).await;
         let shared = account.with_variable("AZURE_STORAGE_SAS_TOKEN", &token);
         let saved = shared.ok("save --schedule=s --keep-last=1").await;
-        assert_eq!(saved["pruned"]["deletedBackups"], 1, "{saved}");
+        assert_eq!(saved["pruned"]["deletedBackups"], 2, "{saved}");
     });
 }

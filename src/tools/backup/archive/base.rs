@@ -43,11 +43,15 @@ impl<'a> Bases<'a> {
             let started = Instant::now();
             match self.has_base(&chain).await {
                 Ok(false) => {}
-                result => {
-                    let pause =
-                        if result.is_ok() { *flush_interval * FLUSHES_PER_CHECK } else { RETRY_DELAY };
-                    monitor.set_error(Activity::Base, result.err());
-                    sleep((started.elapsed() * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX).max(pause)).await;
+                Ok(true) => {
+                    monitor.set_error(Activity::Base, None);
+                    let idle = (started.elapsed() * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX);
+                    sleep(idle.max(*flush_interval * FLUSHES_PER_CHECK)).await;
+                    continue;
+                }
+                Err(error) => {
+                    monitor.set_error(Activity::Base, Some(error));
+                    sleep(RETRY_DELAY).await;
                     continue;
                 }
             }
