@@ -195,7 +195,7 @@ async fn check(shared: &Arc<Shared>) -> Result<Option<Shortage>, Error> {
     // Read first, so that a measurement from before a disarm cannot raise the alarm again.
     let is_raised = shared.state.alarms().contains(&alarm);
     let measured = Arc::clone(shared);
-    let shortage = shared.runtime.spawn_blocking(move || find_shortage(&measured)).await;
+    let shortage = shared.host.spawn_blocking(move || find_shortage(&measured)).await;
     let shortage = shortage.map_err(|_| Error::Stopped)?;
     let was_exhausted = shared.capacity.is_exhausted.swap(shortage.is_some(), Ordering::Relaxed);
     if let Some(shortage) = &shortage {

@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_state::apply;
 use kvorum_state::engine::{Received, Saved, is_disk_full};
 use kvorum_storage::checkpoint::{CheckpointFile, Position};
 use openraft::storage::RaftSnapshotBuilder;
+use tokio::time::Instant;
 
 use super::codec;
 use super::shared::Shared;

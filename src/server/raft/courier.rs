@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use tokio::runtime;
 use tokio::sync::mpsc;
 
+use super::host::Host;
 use super::shared::Shared;
 
 type Delivery = Box<dyn FnOnce() + Send>;
@@ -18,9 +18,8 @@ type Delivery = Box<dyn FnOnce() + Send>;
 pub(super) struct Courier(Option<mpsc::UnboundedSender<Delivery>>);
 
 impl Courier {
-    /// One to the runtime that this is called in, which is the callers'.
-    pub(super) fn here() -> Self {
-        let Ok(callers) = runtime::Handle::try_current() else { return Self::default() };
+    /// Returns a courier to the callers' runtime.
+    pub(super) fn to(callers: &Host) -> Self {
         let (send, mut deliveries) = mpsc::unbounded_channel::<Delivery>();
         // Ends with the last sender.
         callers.spawn(async move {
@@ -44,9 +43,9 @@ impl Courier {
 }
 
 /// Rings the Raft thread for the readers who joined, from the callers' runtime if there is one.
-pub(super) fn ring_for_readers(shared: &Arc<Shared>, callers: Option<&runtime::Handle>) {
+pub(super) fn ring_for_readers(shared: &Arc<Shared>, callers: Option<&Host>) {
     let ringing = Arc::clone(shared);
-    callers.unwrap_or(&shared.runtime).spawn(async move {
+    callers.unwrap_or(&shared.host).spawn(async move {
         tokio::select! {
             () = ringing.stop.cancelled() => {}
             () = ringing.reads.gather() => {}

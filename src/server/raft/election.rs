@@ -53,7 +53,7 @@ impl ElectionTimer {
 pub(super) async fn run(shared: Arc<Shared>, pre_vote: bool) {
     let Ok(raft) = shared.raft() else { return };
     let (timer, election) = (&shared.election_timer, shared.timing.election);
-    let random_timeout = || rand::random_range(election..2 * election);
+    let random_timeout = || shared.host.random_duration(election..2 * election);
     let mut metrics = raft.server_metrics();
     let mut timeout = random_timeout();
     // As in etcd, the first election after a start comes early.

@@ -10,6 +10,7 @@
 //!
 //! A member that is rolled back between steps 2 and 3 keeps its data and rejoins when it is upgraded again.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,7 +58,8 @@ fn needs_history(shared: &Shared) -> bool {
 }
 
 async fn assign_history(shared: &Shared, term: Term) -> bool {
-    let envelope = Envelope { id: ProposalId::default(), command: Command::AssignHistory(rand::random()) };
+    let history = NonZeroU64::new(shared.host.random()).unwrap_or(NonZeroU64::MIN);
+    let envelope = Envelope { id: ProposalId::default(), command: Command::AssignHistory(history) };
     append(shared, term, codec::proposal(&envelope.encode())).await
 }
 

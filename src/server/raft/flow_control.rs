@@ -78,7 +78,7 @@ pub(super) async fn admit(
     let Writes { put_bytes, deleted_ranges } = Writes::of(command);
     if !deleted_ranges.is_empty() {
         let shared = Arc::clone(shared);
-        let checked = shared.runtime.clone().spawn_blocking(move || check_deletes(&shared, deleted_ranges));
+        let checked = shared.host.clone().spawn_blocking(move || check_deletes(&shared, deleted_ranges));
         checked.await.map_err(|_| Error::Stopped)??;
     }
     if put_bytes <= SMALL_BYTES {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::change::{self, Condition};
 use super::error::{Error, Fault};
+use super::host::{self, PeerStream};
 use super::lease::TimeToLive;
 use super::peers::PeerState;
 use super::proposals::Proposed;
@@ -94,7 +95,7 @@ impl Handle {
     pub async fn defragment(&self) -> io::Result<()> {
         // It continues if the caller gives up.
         let shared = Arc::clone(&self.shared);
-        self.shared.runtime.spawn(async move { maintenance::defragment(&shared).await }).await?
+        self.shared.host.spawn(async move { maintenance::defragment(&shared).await }).await?
     }
 
     /// Returns a consistent view of the state that this member has applied.
@@ -183,14 +184,21 @@ impl Handle {
 
     /// Like [`Handle::serve_peer`], for any kind of connection.
     #[doc(hidden)]
-    pub fn serve_peer_stream(&self, mut stream: kvorum_tls::Stream) {
+    pub fn serve_peer_stream(&self, stream: kvorum_tls::Stream) {
         let shared = Arc::clone(&self.shared);
         self.shared.spawn(async move {
-            match stream.move_to_current_runtime() {
-                Ok(()) => transport::serve(shared, stream).await,
+            let address = stream.socket().remote_address().ok().flatten();
+            match host::accept(stream, &shared.timing) {
+                Ok(stream) => transport::serve(shared, stream, address).await,
                 Err(error) => tracing::warn!(%error, "failed to pass a peer connection to Raft"),
             }
         });
+    }
+
+    /// Like [`Handle::serve_peer`], for a member from [`crate::start_simulated`].
+    #[doc(hidden)]
+    pub fn serve_simulated_peer(&self, stream: PeerStream) {
+        self.shared.spawn(transport::serve(Arc::clone(&self.shared), stream, None));
     }
 
     /// Resolves when this member has learnt that it was removed from the cluster.

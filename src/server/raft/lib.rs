@@ -34,6 +34,10 @@
 //!
 //! **Positions.** Inside, openraft's: the first entry is 0. Outside ([`Status`], [`Proposed`]) the
 //! clients': the first entry is 1.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
+)]
 
 mod admit;
 mod applied;
@@ -53,6 +57,7 @@ mod format;
 mod found;
 mod handle;
 mod heartbeat;
+mod host;
 mod import;
 mod leadership;
 mod lease;
@@ -88,6 +93,8 @@ pub use self::error::{Error, Fault, StartError};
 pub use self::format::find_newer_format;
 pub use self::handle::Handle;
 #[doc(hidden)]
+pub use self::host::{Duplex, PeerStream, Simulator};
+#[doc(hidden)]
 pub use self::import::{create_imported_log, write_imported_checkpoint};
 pub use self::lease::TimeToLive;
 pub use self::level_store::FeatureLevels;
@@ -98,6 +105,8 @@ pub use self::proposals::Proposed;
 pub use self::shared::OnApplied;
 #[doc(hidden)]
 pub use self::standby::ImportQueue;
+#[doc(hidden)]
+pub use self::start::start_simulated;
 pub use self::start::{Start, start};
 pub use self::status::{Role, Status};
 pub use self::surgery::{Anew, begin_anew};

@@ -17,11 +17,11 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 
 use super::codec;
 use super::election::ElectionTimer;
 use super::flushed::Flushed;
+use super::host::Host;
 use super::leadership::Promise;
 use super::level_store::LevelStore;
 use super::types::{Entry, LogId, TypeConfig, Vote};
@@ -35,6 +35,7 @@ const READ_BYTES: usize = 1 << 20;
 /// The log; clones are its readers and share the last vote.
 #[derive(Clone)]
 pub(super) struct LogStore {
+    host: Host,
     wal: Wal,
     levels: LevelStore,
     election_timer: ElectionTimer,
@@ -95,13 +96,14 @@ async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
 impl LogStore {
     /// # Errors
     /// `InvalidData` when a record that the log recovered cannot be decoded.
-    pub(super) fn open(wal: Wal, recovered: &Recovered, levels: LevelStore) -> io::Result<Self> {
+    pub(super) fn open(host: Host, wal: Wal, recovered: &Recovered, levels: LevelStore) -> io::Result<Self> {
         let position = |bytes: &Option<bytes::Bytes>| {
             bytes.clone().map(|mut bytes| codec::get_position(&mut bytes)).transpose()
         };
         let purged = position(&recovered.purged.as_ref().map(|(_, position)| position.clone()))?;
         let vote = recovered.vote.clone().map(|mut bytes| codec::get_vote(&mut bytes)).transpose()?;
         Ok(Self {
+            host,
             hint: CommittedHint::new(wal.clone()),
             flushed: Flushed::default(),
             wal,
@@ -133,8 +135,11 @@ impl LogStore {
     async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         // The entries are located now, so that a later truncation cannot substitute another leader's.
         let located = self.wal.locate(start..end, READ_BYTES);
-        let loaded =
-            if located.is_cached() { located.load() } else { spawn_blocking(|| located.load()).await? };
+        let loaded = if located.is_cached() {
+            located.load()
+        } else {
+            self.host.spawn_blocking(|| located.load()).await?
+        };
         match loaded {
             // A concurrent purge has recycled the segment.
             Err(_) if self.wal.bounds().0.is_none_or(|first| first > start) => Ok(Vec::new()),
@@ -256,7 +261,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in entries {
             if let Some(level) = codec::raised_level(&entry.payload)? {
                 let levels = self.levels.clone();
-                spawn_blocking(move || levels.raise(level)).await??;
+                self.host.spawn_blocking(move || levels.raise(level)).await??;
             }
             records.push(record(&entry));
         }

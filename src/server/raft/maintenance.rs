@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_state::engine::{Engine, Reclaim, is_disk_full};
 use tokio::sync::{Mutex, Notify};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::shared::Shared;
 
@@ -122,7 +122,7 @@ pub(super) async fn defragment(shared: &Shared) -> io::Result<()> {
 async fn release_ballasts(shared: &Shared) -> bool {
     let ballasts = shared.capacity.resources.ballasts.clone();
     let released =
-        tokio::task::spawn_blocking(move || ballasts.iter().filter(|ballast| ballast.release()).count());
+        shared.host.spawn_blocking(move || ballasts.iter().filter(|ballast| ballast.release()).count());
     released.await.is_ok_and(|count| count > 0)
 }
 

@@ -1,9 +1,9 @@
 //! The other members as this one sees them: their links, and how healthy those are.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_core::feature::MemberLevels;
 use kvorum_core::membership::Member;
@@ -12,6 +12,7 @@ use kvorum_core::types::MemberId;
 use kvorum_telemetry::metrics::PeerMetrics;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::probes::{ClockDifference, Measurement, Probes};
@@ -30,7 +31,7 @@ const TELL_CLOCK_EVERY: Duration = Duration::from_secs(30);
 pub struct PeerState {
     pub id: MemberId,
     /// Since when the link is up; none while it is down.
-    pub active_since: Option<Instant>,
+    pub active_since: Option<std::time::Instant>,
     /// The latest measured round trip of a small message.
     pub round_trip: Option<Duration>,
     /// What one usually takes, by the slowest of the last ten minutes.
@@ -44,13 +45,13 @@ pub struct PeerState {
 impl PeerState {
     /// Whether the link has been up for so long that strict reconfiguration counts the member.
     pub fn is_settled(&self) -> bool {
-        self.active_since.is_some_and(|since| since.elapsed() >= HEALTH_INTERVAL)
+        self.active_since.is_some_and(|since| Instant::from_std(since).elapsed() >= HEALTH_INTERVAL)
     }
 }
 
 /// The members this one keeps links to: everybody else in the effective membership.
 #[derive(Default)]
-pub(super) struct Peers(Mutex<HashMap<MemberId, Arc<Peer>>>);
+pub(super) struct Peers(Mutex<BTreeMap<MemberId, Arc<Peer>>>);
 
 /// One other member. [`Peers`] closes its links when it leaves the membership.
 pub(super) struct Peer {
@@ -104,7 +105,7 @@ impl Peer {
     /// Runs a task of one of its links until the peer is closed.
     pub(super) fn spawn(&self, shared: &Shared, task: impl Future<Output = ()> + Send + 'static) {
         let close = self.close.clone();
-        shared.runtime.spawn(async move {
+        shared.host.spawn(async move {
             tokio::select! {
                 () = close.cancelled() => {}
                 () = task => {}
@@ -207,7 +208,7 @@ impl Peer {
         let health = self.health.lock();
         PeerState {
             id: self.id,
-            active_since: health.active_since,
+            active_since: health.active_since.map(Instant::into_std),
             round_trip: health.probes.round_trip(),
             usual_round_trip: health.probes.usual_round_trip(),
             measured_for: health.probes.measured_for(),
@@ -237,7 +238,7 @@ impl Peers {
     /// Opens links to members that came and closes those to members that went.
     pub(super) fn follow(&self, shared: &Arc<Shared>, membership: &Membership) {
         let mut peers = self.0.lock();
-        for (_, gone) in peers.extract_if(|id, _| membership.get_node(id).is_none()) {
+        for (_, gone) in peers.extract_if(.., |id, _| membership.get_node(id).is_none()) {
             gone.close.cancel();
         }
         for (id, member) in membership.nodes().filter(|(id, _)| **id != shared.me) {
@@ -246,24 +247,22 @@ impl Peers {
     }
 
     pub(super) fn close(&self) {
-        self.0.lock().drain().for_each(|(_, peer)| peer.close.cancel());
+        std::mem::take(&mut *self.0.lock()).into_values().for_each(|peer| peer.close.cancel());
     }
 
     pub(super) fn states(&self) -> Vec<PeerState> {
-        let mut states: Vec<_> = self.0.lock().values().map(|peer| peer.state()).collect();
-        states.sort_by_key(|state| state.id);
-        states
+        self.0.lock().values().map(|peer| peer.state()).collect()
     }
 
     /// Whether the link to `id` has been up since before `since`.
-    pub(super) fn connected_since(&self, id: MemberId, since: tokio::time::Instant) -> bool {
+    pub(super) fn connected_since(&self, id: MemberId, since: Instant) -> bool {
         let active_since = self.get(id).and_then(|peer| peer.state().active_since);
         active_since.is_some_and(|active| active < since.into_std())
     }
 
     /// Whether so many members, this one included, have been connected since before `since` that
     /// they are a quorum of all.
-    pub(super) fn connects_quorum_since(&self, since: tokio::time::Instant) -> bool {
+    pub(super) fn connects_quorum_since(&self, since: Instant) -> bool {
         let ids: Vec<_> = self.0.lock().keys().copied().collect();
         let connected = ids.iter().filter(|id| self.connected_since(**id, since)).count();
         let members = ids.len() + 1;

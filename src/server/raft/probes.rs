@@ -1,7 +1,9 @@
 //! What the pings to one peer tell: how far away it is, and what its clock shows.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// Round trips are judged by spans of this length, so that a stall of some seconds is one bad span
 /// and not a distant peer.

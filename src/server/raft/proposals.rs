@@ -17,8 +17,8 @@
 //! that wait here at a time, they are sent in the order of their numbers, and one that has fallen so far behind what was
 //! sent already is given up: it would be taken for applied.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -66,7 +66,7 @@ pub(super) struct Proposals {
 }
 
 struct Table {
-    waiting: HashMap<u64, Waiting>,
+    waiting: BTreeMap<u64, Waiting>,
     queue: Vec<u64>,
     parked: Vec<u64>,
     /// The highest number that a leader may have.
@@ -88,10 +88,10 @@ struct Waiting {
 impl Proposals {
     /// Sequences start at random, so that entries of this member's earlier lives, replayed at a
     /// restart, are never taken for today's proposals; in the lower half, so that they never wrap.
-    pub(super) fn new(courier: Courier) -> Self {
-        let first = rand::random::<u64>() >> 1;
+    pub(super) fn new(courier: Courier, random: u64) -> Self {
+        let first = random >> 1;
         let table = Table {
-            waiting: HashMap::new(),
+            waiting: BTreeMap::new(),
             queue: Vec::new(),
             parked: Vec::new(),
             sent_through: first,
@@ -237,7 +237,7 @@ impl Proposals {
     /// Entries were skipped (a snapshot came instead): what was sent may or may not be among them.
     pub(super) fn lose_track(&self) {
         let mut table = self.table.lock();
-        let sent = table.waiting.extract_if(|_, waiting| waiting.sent.is_some());
+        let sent = table.waiting.extract_if(.., |_, waiting| waiting.sent.is_some());
         sent.for_each(|(_, waiting)| drop(waiting.answer.send(Err(Error::LeaderChanged))));
     }
 
@@ -258,8 +258,9 @@ impl Proposals {
             long_ago && waiting.sent.is_some() && waiting.sent == limits.leading
         };
         let mut table = self.table.lock();
-        let late =
-            table.waiting.extract_if(|_, waiting| now - waiting.since >= limits.patience || is_lost(waiting));
+        let late = table
+            .waiting
+            .extract_if(.., |_, waiting| now - waiting.since >= limits.patience || is_lost(waiting));
         for (_, waiting) in late {
             let error = if is_lost(&waiting) { Error::TimeoutConnectionLost } else { why(waiting.since) };
             // Who asked may have gone.
@@ -270,7 +271,7 @@ impl Proposals {
     pub(super) fn stop(&self) {
         let mut table = self.table.lock();
         table.stopped = true;
-        for (_, waiting) in table.waiting.drain() {
+        for (_, waiting) in std::mem::take(&mut table.waiting) {
             let _ = waiting.answer.send(Err(Error::Stopped));
         }
     }
@@ -284,7 +285,7 @@ mod tests {
     use kvorum_state::apply::{Applier, Command, Envelope, ProposalId};
 
     fn proposals_with_one() -> (Proposals, u64, oneshot::Receiver<Answer>) {
-        let proposals = Proposals::new(Courier::default());
+        let proposals = Proposals::new(Courier::default(), rand::random());
         let sequence = proposals.next_sequence();
         let answered = proposals.add(sequence, codec::proposal(b"write"), None);
         (proposals, sequence, answered)
@@ -356,7 +357,7 @@ mod tests {
 
     #[test]
     fn what_no_leader_took_is_sent_again_in_order() {
-        let proposals = Proposals::new(Courier::default());
+        let proposals = Proposals::new(Courier::default(), rand::random());
         let answers: Vec<_> = (0..100).map(|_| add(&proposals)).collect();
         let sent = |term| proposals.take(term).iter().map(|outgoing| outgoing.sequence).collect::<Vec<_>>();
         let first = sent(1);
@@ -373,7 +374,7 @@ mod tests {
 
     #[test]
     fn no_more_wait_than_members_can_tell_apart() {
-        let proposals = Proposals::new(Courier::default());
+        let proposals = Proposals::new(Courier::default(), rand::random());
         let mut answers: Vec<_> = (0..PROPOSAL_WINDOW).map(|_| add(&proposals)).collect();
         assert_eq!(add(&proposals).try_recv().unwrap(), Err(Error::TooManyRequests));
         assert_eq!(taken(&proposals, 1) as u64, PROPOSAL_WINDOW);

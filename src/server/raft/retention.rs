@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_state::apply::Command;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::error::Error;
@@ -49,7 +48,7 @@ pub(super) async fn limit_wal(shared: Arc<Shared>) {
         }
         let wal = shared.wal.clone();
         let is_full = wal.last_beyond(u64::MAX, budget / 4 * 3).is_some()
-            && matches!(spawn_blocking(move || wal.free_bytes()).await, Ok(Ok(free)) if free < budget);
+            && matches!(shared.host.spawn_blocking(move || wal.free_bytes()).await, Ok(Ok(free)) if free < budget);
         let was_full = shared.retention.is_full.swap(is_full, Ordering::Relaxed);
         if is_full {
             if !was_full {

@@ -1,6 +1,6 @@
 //! What the tasks of one member's Raft thread share, and what its [`super::Handle`] reaches.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,7 +16,6 @@ use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::runtime;
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, SetOnce, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +27,7 @@ use super::error::{Error, Fault};
 use super::failover::Campaigns;
 use super::flow_control::Window;
 use super::flushed::Flushed;
+use super::host::Host;
 use super::leadership::{Led, Promise};
 use super::level_store::LevelStore;
 use super::log_store::CommittedHint;
@@ -51,7 +51,7 @@ pub(super) struct Shared {
     /// Which life of the cluster this is; members of another one are refused.
     pub epoch: Epoch,
     /// The members of other epochs that were refused.
-    pub strangers: parking_lot::Mutex<HashSet<(MemberId, Epoch)>>,
+    pub strangers: parking_lot::Mutex<Vec<(MemberId, Epoch)>>,
     pub levels: LevelStore,
     pub timing: Timing,
     /// Shown to the peers, and compared with theirs.
@@ -60,7 +60,7 @@ pub(super) struct Shared {
     /// Only whoever manages the membership may change it (`--kvorum-managed-membership`).
     pub managed_membership: bool,
     /// The Raft thread's runtime; everything that talks to peers runs there.
-    pub runtime: runtime::Handle,
+    pub host: Host,
     pub state: apply::State,
     pub wal: Wal,
     pub checkpoints: Checkpoints,
@@ -150,7 +150,7 @@ impl Shared {
         F: FnOnce(&Engine) -> io::Result<T> + Send + 'static,
     {
         let engine = Arc::clone(&self.engine);
-        let task = self.runtime.spawn_blocking(move || work(&engine));
+        let task = self.host.spawn_blocking(move || work(&engine));
         async { task.await? }
     }
 
@@ -218,7 +218,7 @@ impl Shared {
     /// Runs a task on the Raft thread until the member stops.
     pub(super) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        self.runtime.spawn(async move {
+        self.host.spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = task => {}

@@ -2,7 +2,6 @@
 
 use std::sync::mpsc;
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::Duration;
 
 use kvorum_core::clock::WallClock;
@@ -14,7 +13,6 @@ use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::{Recovered, Wal};
 use kvorum_telemetry::metrics::Metrics;
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
-use tokio::runtime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +22,7 @@ use super::courier::Courier;
 use super::error::StartError;
 use super::flow_control::Window;
 use super::handle::Handle;
+use super::host::{Host, Simulator};
 use super::level_store::{FeatureLevels, LevelStore};
 use super::log_store::LogStore;
 use super::proposals::Proposals;
@@ -78,33 +77,48 @@ pub struct Start {
 /// When the checkpoint or the log cannot be read, or the timing makes no sense.
 pub fn start(start: Start) -> Result<Handle, StartError> {
     let config = config(&start)?;
-    let callers = Callers { courier: Courier::here(), runtime: runtime::Handle::try_current().ok() };
+    let callers = Callers::on(Host::current());
     let (tell, told) = mpsc::channel();
-    let body = move || match runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(run(start, config, &callers, &tell)),
+    Host::spawn_thread("raft", move |built| match built {
+        Ok((runtime, host)) => runtime.block_on(run(start, config, host, &callers, &tell)),
         // The receiver waits for exactly one message.
         Err(error) => drop(tell.send(Err(StartError::Thread(error)))),
-    };
-    thread::Builder::new().name("raft".into()).spawn(body).map_err(StartError::Thread)?;
+    })
+    .map_err(StartError::Thread)?;
     told.recv().unwrap_or_else(|_| Err(StartError::Raft("the Raft thread exited".into())))
+}
+
+/// Like [`start`], but runs the member on the caller's runtime and on a simulated machine.
+#[doc(hidden)]
+pub async fn start_simulated(start: Start, simulator: Arc<dyn Simulator>) -> Result<Handle, StartError> {
+    let (config, host) = (config(&start)?, Host::simulated(simulator));
+    let shared = open(start, config, host.clone(), &Callers::on(Some(host.clone()))).await?;
+    let handle = Handle { shared: Arc::clone(&shared) };
+    host.spawn(async move { close_when_stopped(&shared).await });
+    Ok(handle)
 }
 
 /// The thread that starts the member, and calls it.
 struct Callers {
     courier: Courier,
-    runtime: Option<runtime::Handle>,
+    host: Option<Host>,
+}
+
+impl Callers {
+    fn on(host: Option<Host>) -> Self {
+        Self { courier: host.as_ref().map(Courier::to).unwrap_or_default(), host }
+    }
 }
 
 type Tell = mpsc::Sender<Result<Handle, StartError>>;
 
 /// The Raft thread: open, tell how that went, work until stopped.
-async fn run(start: Start, config: Config, callers: &Callers, tell: &Tell) {
-    match open(start, config, callers).await {
+async fn run(start: Start, config: Config, host: Host, callers: &Callers, tell: &Tell) {
+    match open(start, config, host, callers).await {
         Ok(shared) => {
             // The starter waits for exactly one message.
             let _ = tell.send(Ok(Handle { shared: Arc::clone(&shared) }));
-            shared.stop.cancelled().await;
-            close(&shared).await;
+            close_when_stopped(&shared).await;
         }
         Err(error) => drop(tell.send(Err(error))),
     }
@@ -113,13 +127,15 @@ async fn run(start: Start, config: Config, callers: &Callers, tell: &Tell) {
 /// Opens the log store and the state machine, and checks that they fit together.
 pub(super) fn open_storage(
     mut start: Start,
+    host: Host,
     courier: &Courier,
 ) -> Result<(Arc<Shared>, LogStore, StateMachine), StartError> {
     let levels = LevelStore::new(start.feature_levels.clone());
-    let log = LogStore::open(start.wal.clone(), &start.recovered, levels.clone()).map_err(StartError::Log)?;
+    let log = LogStore::open(host.clone(), start.wal.clone(), &start.recovered, levels.clone())
+        .map_err(StartError::Log)?;
     let engine =
         Engine::open(start.checkpoints.clone(), &mut start.applier, None).map_err(StartError::Checkpoint)?;
-    let shared = share(&start, courier, &log, levels, engine);
+    let shared = share(&start, host, courier, &log, levels, engine);
     let state_machine =
         StateMachine::open(start.applier, start.snapshot_count, Arc::clone(&shared), start.on_applied)
             .map_err(StartError::Checkpoint)?;
@@ -131,9 +147,14 @@ pub(super) fn open_storage(
     Ok((shared, log, state_machine))
 }
 
-async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Shared>, StartError> {
+async fn open(
+    start: Start,
+    config: Config,
+    host: Host,
+    callers: &Callers,
+) -> Result<Arc<Shared>, StartError> {
     let (pre_vote, has_resources) = (start.pre_vote, start.resources.is_some());
-    let (shared, log, state_machine) = open_storage(start, &callers.courier)?;
+    let (shared, log, state_machine) = open_storage(start, host, &callers.courier)?;
     // Replaying the WAL writes the values after the checkpoint again, so their old segments must go first.
     shared.engine.segments().remove_unused().map_err(StartError::Checkpoint)?;
     let network = Network(Arc::clone(&shared));
@@ -145,8 +166,9 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
     shared.spawn(heartbeat::run(Arc::clone(&shared)));
     shared.spawn(submit::run(Arc::clone(&shared)));
     shared.spawn(read_index::run(Arc::clone(&shared)));
-    courier::ring_for_readers(&shared, callers.runtime.as_ref());
-    callers.runtime.as_ref().unwrap_or(&shared.runtime).spawn(lease::send_batches(Arc::clone(&shared)));
+    courier::ring_for_readers(&shared, callers.host.as_ref());
+    let beside_callers = callers.host.as_ref().unwrap_or(&shared.host);
+    beside_callers.spawn(lease::send_batches(Arc::clone(&shared), beside_callers.clone()));
     shared.spawn(lease::expire_leases(Arc::clone(&shared)));
     shared.spawn(lease::commit_ticks(Arc::clone(&shared)));
     shared.spawn(failover::run(Arc::clone(&shared)));
@@ -165,6 +187,7 @@ async fn open(start: Start, config: Config, callers: &Callers) -> Result<Arc<Sha
 
 fn share(
     start: &Start,
+    host: Host,
     courier: &Courier,
     log: &LogStore,
     levels: LevelStore,
@@ -181,7 +204,6 @@ fn share(
         wall_clock: start.wall_clock.clone(),
         max_request_bytes: start.max_request_bytes.min(codec::ENVELOPE_BYTES_MAX),
         managed_membership: start.managed_membership,
-        runtime: runtime::Handle::current(),
         state: start.applier.state(),
         wal: start.wal.clone(),
         checkpoints: start.checkpoints.clone(),
@@ -193,7 +215,7 @@ fn share(
         tls: start.tls.clone(),
         metrics: start.metrics.clone(),
         applied: Applied::new(courier.clone()),
-        proposals: Proposals::new(courier.clone()),
+        proposals: Proposals::new(courier.clone(), host.random()),
         lease_batches: lease::Batches::new(),
         lease_timers: Default::default(),
         reads: Default::default(),
@@ -220,13 +242,15 @@ fn share(
         stop: CancellationToken::new(),
         stopped: CancellationToken::new(),
         raft: OnceLock::new(),
+        host,
     })
 }
 
 /// What one append brings over.
 pub(super) const APPEND_ENTRIES_MAX: u64 = 4096;
 
-async fn close(shared: &Shared) {
+async fn close_when_stopped(shared: &Shared) {
+    shared.stop.cancelled().await;
     if let Ok(raft) = shared.raft() {
         // An error means that its task is gone already.
         let _ = raft.shutdown().await;

@@ -17,7 +17,7 @@ use kvorum_storage::wal;
 use kvorum_telemetry::metrics::Timings;
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::admit;
@@ -168,7 +168,7 @@ impl StateMachine {
         work: impl FnOnce(&mut Worker) -> T + Send + 'static,
     ) -> io::Result<T> {
         let mut worker = self.worker.take().ok_or_else(worker_lost)?;
-        let done = spawn_blocking(move || {
+        let done = self.shared.host.spawn_blocking(move || {
             let result = work(&mut worker);
             (worker, result)
         });

@@ -1,5 +1,6 @@
 //! Moving the leadership to another voter on purpose.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ fn best(shared: &Shared, asked: &BTreeSet<MemberId>) -> Result<Option<MemberId>,
     }
     let rank = |(id, since): &(MemberId, std::time::Instant)| {
         let matched = replicated.get(id).copied().flatten().map(|position| position.index);
-        (matched, since.elapsed())
+        (matched, Reverse(*since))
     };
     let left = linked.into_iter().filter(|(id, _)| !asked.contains(id));
     Ok(left.max_by_key(rank).map(|(id, _)| id))

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::message::{LeaseRequest, LeaseStatus, Query};
 use super::{TimeToLive, leader};
 use crate::error::Error;
+use crate::host::Host;
 use crate::shared::Shared;
 use crate::transport::{Reply, Request};
 
@@ -46,16 +47,16 @@ impl Batches {
 }
 
 /// Sends batches until the member stops. Runs on the callers' runtime, where waking them is cheap.
-pub(crate) async fn send_batches(shared: Arc<Shared>) {
+pub(crate) async fn send_batches(shared: Arc<Shared>, host: Host) {
     let batches = &shared.lease_batches;
     while shared.stop.run_until_cancelled(batches.queued.notified()).await.is_some() {
         let mut queue = batches.queue.lock().replace(Vec::new()).unwrap_or_default().into_iter();
         let mut tasks = Vec::new();
         while queue.len() > 0 {
             let (shared, batch) = (Arc::clone(&shared), queue.by_ref().take(BATCH_MAX).collect());
-            tasks.push(tokio::spawn(async move {
-                shared.stop.run_until_cancelled(resolve(&shared, batch)).await
-            }));
+            tasks.push(
+                host.spawn(async move { shared.stop.run_until_cancelled(resolve(&shared, batch)).await }),
+            );
         }
         // A slow batch continues in the background, so that later renewals still reach the leader in time.
         let _ = timeout(shared.timing.heartbeat, futures::future::join_all(tasks)).await;

@@ -21,7 +21,9 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let member = TestMember::new(0).await;
         let options = member.options(Arc::new(Disk::default()), 10_000, TIMING);
-        let (_, log, state_machine) = crate::start::open_storage(options, &Courier::default()).unwrap();
+        let (_, log, state_machine) =
+            crate::start::open_storage(options, crate::host::Host::current().unwrap(), &Courier::default())
+                .unwrap();
         Ok((member.disk, log, state_machine))
     }
 }

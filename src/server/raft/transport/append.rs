@@ -3,14 +3,14 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::dial::{Connection, dial};
 use super::lag::Lag;
@@ -275,7 +275,7 @@ impl Alarm {
     /// It rings at this time, or before.
     fn set(&mut self, at: Instant) {
         if !self.is_set {
-            self.sleep.as_mut().reset(at.into());
+            self.sleep.as_mut().reset(at);
             self.is_set = true;
         }
     }

@@ -1,7 +1,7 @@
 //! The control link: small requests and their answers, several at once, on one connection that is
 //! kept up all the time. Its state is what we know of the peer's health.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,9 +156,9 @@ impl ControlQueue {
 /// Requests under way on one connection.
 struct Exchange {
     next_id: u64,
-    waiters: HashMap<u64, Waiter>,
+    waiters: BTreeMap<u64, Waiter>,
     /// When the pings went out that are not answered yet. On a long way there are several.
-    pings: HashMap<u64, Instant>,
+    pings: BTreeMap<u64, Instant>,
     heard: Instant,
     out: BytesMut,
 }
@@ -167,8 +167,8 @@ impl Exchange {
     fn new() -> Self {
         Self {
             next_id: 0,
-            waiters: HashMap::new(),
-            pings: HashMap::new(),
+            waiters: BTreeMap::new(),
+            pings: BTreeMap::new(),
             heard: Instant::now(),
             out: BytesMut::new(),
         }
@@ -196,7 +196,7 @@ impl Exchange {
         self.heard = Instant::now();
         if let Some(asked) = self.pings.remove(&frame.id) {
             if let Reply::Pong(theirs_micros) = Reply::get(frame)? {
-                let (at, round_trip) = (self.heard.into_std(), self.heard.duration_since(asked));
+                let (at, round_trip) = (self.heard, self.heard.duration_since(asked));
                 let ours_micros = shared.wall_clock.micros();
                 peer.measured(&Measurement { at, round_trip, ours_micros, theirs_micros });
             }

@@ -7,18 +7,14 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::future::{Either, select};
-use kvorum_core::dial;
 use kvorum_core::feature::MemberLevels;
 use kvorum_core::flags::HostUrl;
-use kvorum_tls::{Protocol, Socket};
-use socket2::{SockRef, TcpKeepalive};
-use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::PREFACE;
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Hello, Link, Welcome};
-use crate::Timing;
+use crate::host::PeerStream;
 use crate::peers::Peer;
 use crate::shared::Shared;
 
@@ -74,7 +70,7 @@ fn dialable_urls(listed: &[String], advertised: &[String]) -> Vec<HostUrl> {
 async fn dial_url(shared: &Arc<Shared>, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
     if url.scheme().is_unix() {
         let attempt =
-            async { greet(shared, peer, link, url, UnixStream::connect(url.host()).await?.into()).await };
+            async { greet(shared, peer, link, shared.host.connect_unix(url, &shared.tls).await?).await };
         return timeout(shared.timing.dial_timeout(), attempt).await?;
     }
     let connect = |addresses| connect(shared, peer, link, url, addresses);
@@ -106,27 +102,15 @@ async fn connect(
     addresses: Vec<SocketAddr>,
 ) -> io::Result<Connection> {
     let attempt = async {
-        let stream = dial::connect_from(shared.tls.source_ip(), &addresses).await?;
-        let address = stream.peer_addr()?;
-        let connection = greet(shared, peer, link, url, stream.into()).await?;
+        let (stream, address) = shared.host.connect(url, &addresses, &shared.tls, &shared.timing).await?;
+        let connection = greet(shared, peer, link, stream).await?;
         peer.met(url.as_str(), address);
         Ok(connection)
     };
     timeout(shared.timing.dial_timeout(), attempt).await?
 }
 
-async fn greet(
-    shared: &Arc<Shared>,
-    peer: &Peer,
-    link: Link,
-    url: &HostUrl,
-    socket: Socket,
-) -> io::Result<Connection> {
-    tune(&socket, &shared.timing)?;
-    let stream = match url.scheme().is_tls() {
-        true => shared.tls.secure(url.server_name(), Protocol::Raft, socket).await?,
-        false => socket.into(),
-    };
+async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
     let (reader, writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader).counted_by(peer.metrics.received_bytes.clone());
     let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
@@ -169,16 +153,6 @@ fn incompatible(own: MemberLevels, peer: MemberLevels) -> io::Error {
         "the cluster needs feature level {needed}, but {older} supports only level {supported}; upgrade {older}"
     );
     io::Error::new(io::ErrorKind::Unsupported, text)
-}
-
-/// A dead link must be noticed in about an election timeout, and small messages must not wait.
-pub(super) fn tune(socket: &Socket, timing: &Timing) -> io::Result<()> {
-    let Socket::Tcp(stream) = socket else { return Ok(()) };
-    stream.set_nodelay(true)?;
-    let socket = SockRef::from(stream);
-    socket.set_tcp_user_timeout(Some(timing.link_timeout()))?;
-    let keepalive = TcpKeepalive::new().with_time(timing.link_timeout()).with_interval(timing.link_timeout());
-    socket.set_tcp_keepalive(&keepalive)
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
-use kvorum_tls::Stream;
 use prometheus::IntCounter;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use crate::codec::bad;
+use crate::host::PeerStream;
 
 /// Far above anything sent (an append is about 1 MiB, or one entry): a longer one is not a frame.
 const LENGTH_MAX: usize = 1 << 30;
@@ -34,7 +34,7 @@ pub(super) struct Frame {
 }
 
 /// Cuts a stream of bytes into frames. Dropping a pending `next` loses nothing.
-pub(super) struct FrameReader<R = ReadHalf<Stream>> {
+pub(super) struct FrameReader<R = ReadHalf<PeerStream>> {
     from: R,
     buffer: BytesMut,
     received_bytes: Option<IntCounter>,
@@ -42,12 +42,12 @@ pub(super) struct FrameReader<R = ReadHalf<Stream>> {
 
 /// The sending half of a connection. Dropping it closes that direction.
 pub(super) struct FrameWriter {
-    to: WriteHalf<Stream>,
+    to: WriteHalf<PeerStream>,
     sent_bytes: IntCounter,
 }
 
 impl FrameWriter {
-    pub(super) fn new(to: WriteHalf<Stream>, sent_bytes: IntCounter) -> Self {
+    pub(super) fn new(to: WriteHalf<PeerStream>, sent_bytes: IntCounter) -> Self {
         Self { to, sent_bytes }
     }
 

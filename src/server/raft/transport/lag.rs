@@ -1,9 +1,10 @@
 //! A follower that is slower than clients write. openraft keeps of the log whatever is on its way to a follower, and to this one
 //! more and more would be, until the disk is full.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::Instant;
 
 use crate::shared::Shared;
 

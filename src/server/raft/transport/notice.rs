@@ -6,7 +6,9 @@
 //! Where entries do not come so soon, notices go at once: a follower's watchers hear no later, but
 //! for the last of a run of puts.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// How long a notice waits at most. Behind it are a follower's watchers and serializable reads;
 /// a follower whose own clients wait has it at once.

@@ -1,6 +1,7 @@
 //! The accepting side: one task for each connection that a peer opened.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -8,18 +9,17 @@ use bytes::{Bytes, BytesMut};
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use kvorum_core::types::MemberId;
-use kvorum_tls::Stream;
 use openraft::errors::ClientWriteError;
 use openraft::raft::{AppendEntriesRequest, ClientWriteResult, VoteResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::dial::tune;
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Hello, Link, Propose, Refused, Reply, Request, Welcome};
 use super::{PREFACE, snapshot};
 use crate::codec::{self, bad};
+use crate::host::PeerStream;
 use crate::shared::Shared;
 use crate::types::{CommittedLeaderId, OnAnswer, Proposal, Raft, RaftTerm, TypeConfig};
 use crate::{
@@ -33,8 +33,7 @@ const REQUESTS_MAX: usize = 256;
 const STRANGERS_MAX: usize = 1000;
 
 /// Serves a connection until it breaks, its peer is removed, or we stop.
-pub(crate) async fn serve(shared: Arc<Shared>, stream: Stream) {
-    let address = stream.socket().remote_address().ok().flatten();
+pub(crate) async fn serve(shared: Arc<Shared>, stream: PeerStream, address: Option<SocketAddr>) {
     if let Err(error) = greet_and_serve(&shared, stream).await
         && error.kind() != io::ErrorKind::UnexpectedEof
     {
@@ -42,8 +41,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: Stream) {
     }
 }
 
-async fn greet_and_serve(shared: &Arc<Shared>, mut stream: Stream) -> io::Result<()> {
-    tune(stream.socket(), &shared.timing)?;
+async fn greet_and_serve(shared: &Arc<Shared>, mut stream: PeerStream) -> io::Result<()> {
     let mut preface = [0; PREFACE.len()];
     timeout(shared.timing.dial_timeout(), stream.read_exact(&mut preface)).await??;
     if preface != PREFACE {
@@ -115,7 +113,9 @@ fn check_hello(shared: &Shared, hello: &Hello) -> Welcome {
 /// Says it once of each, however often it dials.
 fn log_other_epoch(shared: &Shared, hello: &Hello) {
     let mut strangers = shared.strangers.lock();
-    if strangers.len() < STRANGERS_MAX && strangers.insert((hello.from, hello.epoch.clone())) {
+    let stranger = (hello.from, hello.epoch.clone());
+    if strangers.len() < STRANGERS_MAX && !strangers.contains(&stranger) {
+        strangers.push(stranger);
         tracing::warn!(
             peer = %hello.from,
             peer_epoch = %hello.epoch,

@@ -4,16 +4,15 @@
 //! Either side may wait long for its disk. From [`PING_LEVEL`] on, the sender then sends empty pieces and the receiver
 //! sends pongs, so that both can tell a slow peer from a dead link.
 
-use std::io::{self, BufWriter, Read, Write};
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use kvorum_core::feature::MemberLevels;
 use kvorum_state::engine::Saved;
 use kvorum_telemetry::metrics::SnapshotMetrics;
-use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::PING_LEVEL;
@@ -25,8 +24,6 @@ use crate::codec::{self, bad};
 use crate::peers::Peer;
 use crate::shared::{Sending, Shared};
 use crate::types::{Snapshot, SnapshotMeta, Vote};
-
-const PIECE_BYTES: usize = 1 << 20;
 
 /// Sends a checkpoint and waits until the receiver installed it; answers with the receiver's vote.
 pub(super) async fn send(
@@ -63,17 +60,13 @@ async fn send_parts(
     has_pings: bool,
 ) -> io::Result<()> {
     put(shared, writer, &SnapshotPart::Head { vote, meta: saved.file.meta.clone() }).await?;
-    let (sender, mut pieces) = mpsc::channel(1);
-    let reading = shared.with_engine(move |engine| {
-        let mut out = BufWriter::with_capacity(PIECE_BYTES, PieceWriter(sender));
-        engine.send(&saved, &mut out)?;
-        out.flush()
-    });
+    let engine = Arc::clone(&shared.engine);
+    let (mut pieces, reading) = shared.host.spawn_writer(move |out| engine.send(&saved, out));
     let ping_interval = if has_pings { shared.timing.ping_interval() } else { Duration::MAX };
     while let Some(piece) = timeout(ping_interval, pieces.recv()).await.unwrap_or(Some(Bytes::new())) {
         put(shared, writer, &SnapshotPart::Piece(piece)).await?;
     }
-    reading.await?;
+    reading.await??;
     put(shared, writer, &SnapshotPart::End).await
 }
 
@@ -133,9 +126,8 @@ async fn install(shared: &Shared, mut reader: FrameReader, silence: Duration) ->
     };
     let (last, last_membership) = codec::get_checkpoint_meta(meta.clone())?;
     tracing::info!(index = last.index + 1, "receiving snapshot");
-    let (sender, pieces) = mpsc::channel(1);
-    let storing =
-        shared.with_engine(|engine| engine.receive(&mut PieceReader { pieces, current: Bytes::new() }));
+    let engine = Arc::clone(&shared.engine);
+    let (sender, storing) = shared.host.spawn_reader(move |input| engine.receive(input));
     loop {
         let piece = match SnapshotPart::get(reader.next_unless_silent(silence).await?)? {
             SnapshotPart::Piece(piece) => piece,
@@ -147,7 +139,7 @@ async fn install(shared: &Shared, mut reader: FrameReader, silence: Duration) ->
         }
     }
     drop(sender);
-    let received = storing.await.inspect_err(|error| tracing::warn!(%error, "cannot store the snapshot"))?;
+    let received = storing.await?.inspect_err(|error| tracing::warn!(%error, "cannot store the snapshot"))?;
     if received.meta != meta {
         return Err(bad("the snapshot does not match its header".into()));
     }
@@ -155,35 +147,4 @@ async fn install(shared: &Shared, mut reader: FrameReader, silence: Duration) ->
     let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(Box::new(received)) };
     let raft = shared.raft().map_err(io::Error::other)?;
     Ok(raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?.vote)
-}
-
-/// Passes a blocking thread's output to the connection.
-struct PieceWriter(mpsc::Sender<Bytes>);
-
-impl Write for PieceWriter {
-    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        let piece = &data[..data.len().min(PIECE_BYTES)];
-        self.0.blocking_send(Bytes::copy_from_slice(piece)).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(piece.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Passes the connection's input to a blocking thread.
-struct PieceReader {
-    pieces: mpsc::Receiver<Bytes>,
-    current: Bytes,
-}
-
-impl Read for PieceReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.current.is_empty() {
-            let Some(piece) = self.pieces.blocking_recv() else { return Ok(0) };
-            self.current = piece;
-        }
-        (&mut self.current).reader().read(buffer)
-    }
 }
