@@ -19,7 +19,7 @@ use kvorum_state::apply::{Command, Envelope, ProposalId};
 use kvorum_storage::UnsupportedVersion;
 use serde::{Deserialize, Serialize};
 
-use super::types::{
+use crate::types::{
     CommittedLeaderId, LogId, Membership, Payload, Proposal, RaftTerm, StoredMembership, Vote,
 };
 
@@ -31,57 +31,57 @@ const RAISE_LEVEL: u8 = 3;
 
 /// Largest envelope, whatever the flags allow: records of the log and frames between members end at 1 GiB, and an entry
 /// that no member can read again would stop them all for good.
-pub(super) const ENVELOPE_BYTES_MAX: usize = 512 << 20;
+pub(crate) const ENVELOPE_BYTES_MAX: usize = 512 << 20;
 
-pub(super) fn position(term: u64, index: u64) -> LogId {
+pub(crate) fn position(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(RaftTerm(term)), index)
 }
 
-pub(super) fn put_position(to: &mut impl BufMut, position: &LogId) {
+pub(crate) fn put_position(to: &mut impl BufMut, position: &LogId) {
     to.put_u64_le(position.leader_id.term.0);
     to.put_u64_le(position.index);
 }
 
-pub(super) fn get_position(from: &mut impl Buf) -> io::Result<LogId> {
+pub(crate) fn get_position(from: &mut impl Buf) -> io::Result<LogId> {
     Ok(position(get_u64(from)?, get_u64(from)?))
 }
 
-pub(super) fn put_optional_position(to: &mut impl BufMut, position: Option<&LogId>) {
+pub(crate) fn put_optional_position(to: &mut impl BufMut, position: Option<&LogId>) {
     to.put_u8(u8::from(position.is_some()));
     if let Some(position) = position {
         put_position(to, position);
     }
 }
 
-pub(super) fn get_optional_position(from: &mut impl Buf) -> io::Result<Option<LogId>> {
+pub(crate) fn get_optional_position(from: &mut impl Buf) -> io::Result<Option<LogId>> {
     if get_u8(from)? == 0 { Ok(None) } else { get_position(from).map(Some) }
 }
 
-pub(super) fn put_vote(to: &mut impl BufMut, vote: &Vote) {
+pub(crate) fn put_vote(to: &mut impl BufMut, vote: &Vote) {
     to.put_u64_le(vote.leader_id.term.0);
     to.put_u64_le(vote.leader_id.voted_for.0);
     to.put_u8(u8::from(vote.committed));
 }
 
-pub(super) fn get_vote(from: &mut impl Buf) -> io::Result<Vote> {
+pub(crate) fn get_vote(from: &mut impl Buf) -> io::Result<Vote> {
     let (term, member) = (RaftTerm(get_u64(from)?), MemberId(get_u64(from)?));
     Ok(if get_u8(from)? == 0 { Vote::new(term, member) } else { Vote::new_committed(term, member) })
 }
 
-pub(super) fn position_bytes(position: &LogId) -> Bytes {
+pub(crate) fn position_bytes(position: &LogId) -> Bytes {
     let mut bytes = BytesMut::with_capacity(16);
     put_position(&mut bytes, position);
     bytes.freeze()
 }
 
-pub(super) fn vote_bytes(vote: &Vote) -> Bytes {
+pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {
     let mut bytes = BytesMut::with_capacity(17);
     put_vote(&mut bytes, vote);
     bytes.freeze()
 }
 
 /// Puts the kind byte in front of an encoded envelope, once for the proposal's whole life.
-pub(super) fn proposal(envelope: &[u8]) -> Proposal {
+pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
     let mut bytes = BytesMut::with_capacity(envelope.len() + 1);
     bytes.put_u8(PROPOSAL);
     bytes.put_slice(envelope);
@@ -89,11 +89,11 @@ pub(super) fn proposal(envelope: &[u8]) -> Proposal {
 }
 
 /// The envelope inside a proposal, without a copy.
-pub(super) fn envelope(proposal: &Proposal) -> Bytes {
+pub(crate) fn envelope(proposal: &Proposal) -> Bytes {
     proposal.0.slice(1..)
 }
 
-pub(super) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
+pub(crate) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
     Envelope::decode(envelope(proposal)).map_err(|error| match error.is_newer {
         true => UnsupportedVersion(error.to_string()).into(),
         false => bad(error.to_string()),
@@ -101,7 +101,7 @@ pub(super) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
 }
 
 /// Decodes what a follower forwarded. Only the leader creates entries of the other kinds.
-pub(super) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
+pub(crate) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
     match bytes.first() {
         Some(&PROPOSAL) => decode_envelope(&Proposal(bytes.clone())),
         _ => Err(bad("the entry is not a proposal".into())),
@@ -109,13 +109,13 @@ pub(super) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
 }
 
 /// Encodes the entry that raises the cluster feature level.
-pub(super) fn raise_level(level: FeatureLevel) -> Proposal {
+pub(crate) fn raise_level(level: FeatureLevel) -> Proposal {
     let envelope = Envelope { id: ProposalId::default(), command: Command::RaiseFeatureLevel(level) };
     Proposal([&[RAISE_LEVEL], &envelope.encode()[..]].concat().into())
 }
 
 /// Returns the new level if `payload` came from [`raise_level`].
-pub(super) fn raised_level(payload: &Payload) -> io::Result<Option<FeatureLevel>> {
+pub(crate) fn raised_level(payload: &Payload) -> io::Result<Option<FeatureLevel>> {
     match payload {
         Payload::Normal(proposal) if proposal.0.first() == Some(&RAISE_LEVEL) => {
             Ok(Some(decode_envelope(proposal)?.command.feature_level()))
@@ -124,7 +124,7 @@ pub(super) fn raised_level(payload: &Payload) -> io::Result<Option<FeatureLevel>
     }
 }
 
-pub(super) fn payload_bytes(payload: &Payload) -> Bytes {
+pub(crate) fn payload_bytes(payload: &Payload) -> Bytes {
     match payload {
         Payload::Blank => Bytes::from_static(&[BLANK]),
         Payload::Normal(proposal) => proposal.0.clone(),
@@ -136,11 +136,11 @@ pub(super) fn payload_bytes(payload: &Payload) -> Bytes {
     }
 }
 
-pub(super) fn is_membership(payload: &[u8]) -> bool {
+pub(crate) fn is_membership(payload: &[u8]) -> bool {
     payload.first() == Some(&MEMBERSHIP)
 }
 
-pub(super) fn payload(bytes: Bytes) -> io::Result<Payload> {
+pub(crate) fn payload(bytes: Bytes) -> io::Result<Payload> {
     match bytes.first() {
         Some(&BLANK) => Ok(Payload::Blank),
         Some(&(PROPOSAL | RAISE_LEVEL)) => Ok(Payload::Normal(Proposal(bytes))),
@@ -185,7 +185,7 @@ fn membership_from_json(bytes: &[u8]) -> io::Result<Membership> {
 }
 
 /// What a checkpoint stands for: last applied position and the membership at it.
-pub(super) fn checkpoint_meta(last: &LogId, membership: &StoredMembership) -> Vec<u8> {
+pub(crate) fn checkpoint_meta(last: &LogId, membership: &StoredMembership) -> Vec<u8> {
     let mut bytes = Vec::new();
     put_position(&mut bytes, last);
     put_optional_position(&mut bytes, membership.log_id().as_ref());
@@ -193,26 +193,26 @@ pub(super) fn checkpoint_meta(last: &LogId, membership: &StoredMembership) -> Ve
     bytes
 }
 
-pub(super) fn get_checkpoint_meta(mut bytes: Bytes) -> io::Result<(LogId, StoredMembership)> {
+pub(crate) fn get_checkpoint_meta(mut bytes: Bytes) -> io::Result<(LogId, StoredMembership)> {
     let last = get_position(&mut bytes)?;
     let membership_position = get_optional_position(&mut bytes)?;
     Ok((last, StoredMembership::new(membership_position, membership_from_json(&bytes)?)))
 }
 
-pub(super) fn get_u8(from: &mut impl Buf) -> io::Result<u8> {
+pub(crate) fn get_u8(from: &mut impl Buf) -> io::Result<u8> {
     from.try_get_u8().map_err(short)
 }
 
-pub(super) fn get_u32(from: &mut impl Buf) -> io::Result<u32> {
+pub(crate) fn get_u32(from: &mut impl Buf) -> io::Result<u32> {
     from.try_get_u32_le().map_err(short)
 }
 
-pub(super) fn get_u64(from: &mut impl Buf) -> io::Result<u64> {
+pub(crate) fn get_u64(from: &mut impl Buf) -> io::Result<u64> {
     from.try_get_u64_le().map_err(short)
 }
 
 /// Length-prefixed bytes, shared with the frame they came in.
-pub(super) fn get_bytes(from: &mut Bytes) -> io::Result<Bytes> {
+pub(crate) fn get_bytes(from: &mut Bytes) -> io::Result<Bytes> {
     let length = get_u32(from)? as usize;
     if from.len() < length {
         return Err(bad(format!("expected {length} bytes, found {}", from.len())));
@@ -220,12 +220,12 @@ pub(super) fn get_bytes(from: &mut Bytes) -> io::Result<Bytes> {
     Ok(from.split_to(length))
 }
 
-pub(super) fn put_bytes(to: &mut impl BufMut, bytes: &[u8]) {
+pub(crate) fn put_bytes(to: &mut impl BufMut, bytes: &[u8]) {
     to.put_u32_le(u32::try_from(bytes.len()).expect("no frame or entry comes near 4 GiB"));
     to.put_slice(bytes);
 }
 
-pub(super) fn bad(what: String) -> io::Error {
+pub(crate) fn bad(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 

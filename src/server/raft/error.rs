@@ -1,4 +1,4 @@
-//! Why a call on the [`super::Handle`] did not do what it was asked.
+//! Why a call on the [`crate::Handle`] did not do what it was asked.
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;

@@ -12,15 +12,22 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
-use super::change::{self, Condition};
-use super::error::{Error, Fault};
-use super::host::{self, PeerStream};
-use super::lease::TimeToLive;
-use super::peers::PeerState;
-use super::proposals::Proposed;
-use super::shared::Shared;
-use super::status::Status;
-use super::{capacity, feature_level, flow_control, found, maintenance, position, transfer, transport};
+use crate::election::transfer;
+use crate::error::{Error, Fault};
+use crate::host;
+use crate::host::PeerStream;
+use crate::lease::TimeToLive;
+use crate::log::reclaim as maintenance;
+use crate::membership::change;
+use crate::membership::change::Condition;
+use crate::membership::{bootstrap as found, feature_level};
+use crate::monitor::Status;
+use crate::pending::proposals::Proposed;
+use crate::recovery::position;
+use crate::resources::{capacity, flow_control};
+use crate::shared::Shared;
+use crate::transport;
+use crate::transport::peer::PeerState;
 
 /// etcd's gate: no new proposals while so many committed entries are not applied yet.
 const BACKLOG_MAX: u64 = 5000;
@@ -28,7 +35,7 @@ const BACKLOG_MAX: u64 = 5000;
 /// A member's Raft. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
-    pub(super) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Handle {
@@ -53,7 +60,7 @@ impl Handle {
     }
 
     /// Checks the feature level and this member's resources.
-    pub(super) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    pub(crate) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
         let shared = &*self.shared;
         if command.feature_level() > shared.state.feature_level() {
             // A new or restarted cluster may be about to reach the level.

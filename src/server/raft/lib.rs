@@ -39,78 +39,56 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
 )]
 
-mod admit;
-mod applied;
-mod capacity;
-mod change;
-mod checkpoint;
 mod codec;
-mod courier;
-mod divergence;
 mod election;
 mod error;
-mod failover;
-mod feature_level;
-mod flow_control;
-mod flushed;
-mod format;
-mod found;
 mod handle;
-mod heartbeat;
 mod host;
-mod import;
-mod leadership;
+mod import_queue;
 mod lease;
-mod level_store;
-mod log_store;
-mod maintenance;
-mod peers;
-mod position;
-mod probes;
-mod proposals;
-mod read_index;
-mod retention;
-mod salvage;
+mod log;
+mod membership;
+mod monitor;
+mod node;
+mod peer_server;
+mod pending;
+mod recovery;
+mod replication;
+mod requests;
+mod resources;
 mod shared;
-mod standby;
 mod start;
-mod state_machine;
-mod status;
-mod submit;
-mod surgery;
 #[cfg(test)]
 mod tests;
 mod timing;
-mod transfer;
 mod transport;
 mod types;
-mod vote_floor;
 
-pub use self::capacity::Resources;
-pub use self::change::Condition;
 pub use self::error::{Error, Fault, StartError};
-#[doc(hidden)]
-pub use self::format::find_newer_format;
 pub use self::handle::Handle;
 #[doc(hidden)]
 pub use self::host::{Duplex, PeerStream, Simulator};
 #[doc(hidden)]
-pub use self::import::{create_imported_log, write_imported_checkpoint};
+pub use self::import_queue::ImportQueue;
 pub use self::lease::TimeToLive;
-pub use self::level_store::FeatureLevels;
-pub use self::peers::PeerState;
-pub use self::position::inspect;
-pub use self::probes::ClockDifference;
-pub use self::proposals::Proposed;
-pub use self::shared::OnApplied;
+pub use self::membership::change::Condition;
+pub use self::monitor::{Role, Status};
+pub use self::node::levels::FeatureLevels;
+pub use self::pending::proposals::Proposed;
+pub use self::recovery::force_new_cluster::{Anew, begin_anew};
 #[doc(hidden)]
-pub use self::standby::ImportQueue;
+pub use self::recovery::format::find_newer_format;
+pub use self::recovery::position::inspect;
+#[doc(hidden)]
+pub use self::recovery::restore::{create_imported_log, write_imported_checkpoint};
+pub use self::resources::capacity::Resources;
+pub use self::shared::OnApplied;
 #[doc(hidden)]
 pub use self::start::start_simulated;
 pub use self::start::{Start, start};
-pub use self::status::{Role, Status};
-pub use self::surgery::{Anew, begin_anew};
 pub use self::timing::Timing;
+pub use self::transport::peer::PeerState;
+pub use self::transport::probes::ClockDifference;
 #[doc(hidden)]
 pub use self::transport::reencode_frames;
 pub use self::transport::{Names, PREFACE};

@@ -1,4 +1,4 @@
-//! What the tasks of one member's Raft thread share, and what its [`super::Handle`] reaches.
+//! What the tasks of one member's Raft thread share, and what its [`crate::Handle`] reaches.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,32 +20,32 @@ use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, SetOnce, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::applied::Applied;
-use super::capacity::Capacity;
-use super::election::ElectionTimer;
-use super::error::{Error, Fault};
-use super::failover::Campaigns;
-use super::flow_control::Window;
-use super::flushed::Flushed;
-use super::host::Host;
-use super::leadership::{Led, Promise};
-use super::level_store::LevelStore;
-use super::log_store::CommittedHint;
-use super::maintenance::Maintenance;
-use super::peers::Peers;
-use super::proposals::{Proposals, Proposed};
-use super::read_index::Reads;
-use super::retention::Retention;
-use super::status::{LeaderClock, Status};
-use super::transport::Names;
-use super::types::{Raft, StoredMembership, client_index};
-use super::vote_floor::VoteFloor;
-use super::{Timing, codec, lease};
+use crate::election::campaign::ElectionTimer;
+use crate::election::failover::Campaigns;
+use crate::election::vote_floor::VoteFloor;
+use crate::error::{Error, Fault};
+use crate::host::Host;
+use crate::log::reclaim::Maintenance;
+use crate::log::retention::Retention;
+use crate::log::store::CommittedHint;
+use crate::log::sync_gate::Flushed;
+use crate::monitor::{LeaderClock, Status};
+use crate::node::levels::LevelStore;
+use crate::pending::applied::Applied;
+use crate::pending::proposals::{Proposals, Proposed};
+use crate::requests::leadership::{Led, Promise};
+use crate::requests::read_index::Reads;
+use crate::resources::capacity::Capacity;
+use crate::resources::flow_control::Window;
+use crate::transport::Names;
+use crate::transport::peer::Peers;
+use crate::types::{Raft, StoredMembership, client_index};
+use crate::{Timing, codec, lease};
 
 /// Told of every applied change, mostly on the Raft thread: it must be cheap and never wait.
 pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;
 
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub me: MemberId,
     pub cluster: ClusterId,
     /// Which life of the cluster this is; members of another one are refused.
@@ -109,17 +109,17 @@ pub(super) struct Shared {
 
 impl Shared {
     /// The consensus engine; absent only while it is being started.
-    pub(super) fn raft(&self) -> Result<&Raft, Error> {
+    pub(crate) fn raft(&self) -> Result<&Raft, Error> {
         self.raft.get().ok_or(Error::Stopped)
     }
 
     /// Proposes a command of at most `bytes_max` and waits until this member has applied it.
-    pub(super) async fn propose(&self, command: Command, bytes_max: usize) -> Result<Proposed, Error> {
+    pub(crate) async fn propose(&self, command: Command, bytes_max: usize) -> Result<Proposed, Error> {
         self.propose_with_permit(command, bytes_max, None).await
     }
 
     /// Like [`Self::propose`]. The permit is held until the proposal completes, even if the caller gives up.
-    pub(super) async fn propose_with_permit(
+    pub(crate) async fn propose_with_permit(
         &self,
         command: Command,
         bytes_max: usize,
@@ -129,7 +129,7 @@ impl Shared {
     }
 
     /// Queues a proposal. Proposals enter the log in this order, unless they have to be sent again.
-    pub(super) fn enqueue(
+    pub(crate) fn enqueue(
         &self,
         command: Command,
         bytes_max: usize,
@@ -144,7 +144,7 @@ impl Shared {
     }
 
     /// Starts blocking work on the storage engine in another thread.
-    pub(super) fn with_engine<T, F>(&self, work: F) -> impl Future<Output = io::Result<T>> + use<T, F>
+    pub(crate) fn with_engine<T, F>(&self, work: F) -> impl Future<Output = io::Result<T>> + use<T, F>
     where
         T: Send + 'static,
         F: FnOnce(&Engine) -> io::Result<T> + Send + 'static,
@@ -155,33 +155,33 @@ impl Shared {
     }
 
     /// How long a request may take: etcd's rule, disk and network within 5 s, and two elections.
-    pub(super) fn request_timeout(&self) -> Duration {
+    pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.timing.election
     }
 
-    pub(super) fn request_deadline(&self) -> Instant {
+    pub(crate) fn request_deadline(&self) -> Instant {
         Instant::now() + self.request_timeout()
     }
 
     /// The last position that this member knows to be committed, as clients count.
-    pub(super) fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> u64 {
         let committed = |raft: &Raft| client_index(raft.data_metrics().borrow_watched().cluster_committed);
         self.raft.get().map_or(0, committed)
     }
 
     /// Returns the voters that Raft counts now. The applied member list can lag behind them.
-    pub(super) fn voters(&self) -> BTreeSet<MemberId> {
+    pub(crate) fn voters(&self) -> BTreeSet<MemberId> {
         let voters = |raft: &Raft| raft.metrics().borrow_watched().membership_config.voter_ids().collect();
         self.raft.get().map(voters).unwrap_or_default()
     }
 
-    pub(super) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         *self.status.borrow()
     }
 
     /// The leader of `term` did not take these proposals and never will. They wait for the next one,
     /// unless that one leads already.
-    pub(super) fn refused(&self, term: u64, sequences: impl IntoIterator<Item = u64>) {
+    pub(crate) fn refused(&self, term: u64, sequences: impl IntoIterator<Item = u64>) {
         self.proposals.refused(term, sequences);
         let status = self.status();
         if status.term.0 > term && status.leader.is_some() {
@@ -189,22 +189,22 @@ impl Shared {
         }
     }
 
-    pub(super) fn membership_applied(&self, membership: &StoredMembership) {
+    pub(crate) fn membership_applied(&self, membership: &StoredMembership) {
         self.memberships.send_replace(membership.clone());
     }
 
-    pub(super) fn met_other_epoch(&self) {
+    pub(crate) fn met_other_epoch(&self) {
         self.metrics.own.other_epoch.inc();
     }
 
     /// This member learnt that it does not belong to the cluster any more.
-    pub(super) fn removed(&self) {
+    pub(crate) fn removed(&self) {
         if !self.removed.send_replace(true) {
             tracing::warn!(member = %self.me, "this member has been removed from the cluster");
         }
     }
 
-    pub(super) fn fail(&self, reason: String) {
+    pub(crate) fn fail(&self, reason: String) {
         self.fault.send_if_modified(|fault| {
             let first = fault.is_none();
             if first {
@@ -216,7 +216,7 @@ impl Shared {
     }
 
     /// Runs a task on the Raft thread until the member stops.
-    pub(super) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
         self.host.spawn(async move {
             tokio::select! {
@@ -228,10 +228,10 @@ impl Shared {
 }
 
 /// Tells that a checkpoint is on its way to another member, until it is dropped.
-pub(super) struct Sending(Arc<Shared>);
+pub(crate) struct Sending(Arc<Shared>);
 
 impl Sending {
-    pub(super) fn begin(shared: &Arc<Shared>) -> Sending {
+    pub(crate) fn begin(shared: &Arc<Shared>) -> Sending {
         shared.sending.fetch_add(1, Ordering::Relaxed);
         Sending(Arc::clone(shared))
     }

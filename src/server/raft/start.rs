@@ -16,25 +16,29 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::applied::Applied;
-use super::capacity::{self, Capacity, Resources};
-use super::courier::Courier;
-use super::error::StartError;
-use super::flow_control::Window;
-use super::handle::Handle;
-use super::host::{Host, Simulator};
-use super::level_store::{FeatureLevels, LevelStore};
-use super::log_store::LogStore;
-use super::proposals::Proposals;
-use super::shared::{OnApplied, Shared};
-use super::state_machine::StateMachine;
-use super::timing::Timing;
-use super::transport::{Names, Network};
-use super::types::{Raft, client_index};
-use super::{
-    admit, codec, courier, election, failover, feature_level, format, heartbeat, lease, maintenance,
-    read_index, retention, salvage, status, submit,
-};
+use crate::election::{campaign as election, failover, heartbeat};
+use crate::error::StartError;
+use crate::handle::Handle;
+use crate::host::{Host, Simulator};
+use crate::log::state_machine::StateMachine;
+use crate::log::store::LogStore;
+use crate::log::{reclaim as maintenance, retention};
+use crate::membership::{feature_level, promotion as admit};
+use crate::node::levels::{FeatureLevels, LevelStore};
+use crate::pending::applied::Applied;
+use crate::pending::proposals::Proposals;
+use crate::pending::waker as courier;
+use crate::pending::waker::Courier;
+use crate::recovery::{format, salvage};
+use crate::requests::{read_index, submit};
+use crate::resources::capacity;
+use crate::resources::capacity::{Capacity, Resources};
+use crate::resources::flow_control::Window;
+use crate::shared::{OnApplied, Shared};
+use crate::timing::Timing;
+use crate::transport::{Names, Network};
+use crate::types::{Raft, client_index};
+use crate::{codec, lease, monitor as status};
 
 /// Everything a member's Raft stands on.
 pub struct Start {
@@ -125,7 +129,7 @@ async fn run(start: Start, config: Config, host: Host, callers: &Callers, tell: 
 }
 
 /// Opens the log store and the state machine, and checks that they fit together.
-pub(super) fn open_storage(
+pub(crate) fn open_storage(
     mut start: Start,
     host: Host,
     courier: &Courier,
@@ -247,7 +251,7 @@ fn share(
 }
 
 /// What one append brings over.
-pub(super) const APPEND_ENTRIES_MAX: u64 = 4096;
+pub(crate) const APPEND_ENTRIES_MAX: u64 = 4096;
 
 async fn close_when_stopped(shared: &Shared) {
     shared.stop.cancelled().await;

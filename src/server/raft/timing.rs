@@ -20,57 +20,57 @@ impl Timing {
     }
 
     /// The limit for the TCP handshake and ours, which take two round trips.
-    pub(super) fn dial_timeout(&self) -> Duration {
+    pub(crate) fn dial_timeout(&self) -> Duration {
         self.scaled(2)
     }
 
     /// How long a dial waits for DNS before it tries the peer's last known address.
-    pub(super) fn dns_fallback_delay(&self) -> Duration {
+    pub(crate) fn dns_fallback_delay(&self) -> Duration {
         self.election / 2
     }
 
     /// The limit for resolving a peer's name through all search domains.
-    pub(super) fn dns_timeout(&self) -> Duration {
+    pub(crate) fn dns_timeout(&self) -> Duration {
         self.scaled(15)
     }
 
     /// How long a connection may be silent before it is closed. Elections do not depend on this.
-    pub(super) fn link_timeout(&self) -> Duration {
+    pub(crate) fn link_timeout(&self) -> Duration {
         self.scaled(3)
     }
 
     /// How long a forward or snapshot connection may be silent. Their pings queue behind large frames.
-    pub(super) fn bulk_link_timeout(&self) -> Duration {
+    pub(crate) fn bulk_link_timeout(&self) -> Duration {
         self.scaled(5)
     }
 
-    pub(super) fn ping_interval(&self) -> Duration {
+    pub(crate) fn ping_interval(&self) -> Duration {
         self.election / 2
     }
 
     /// The limit for a peer to store an append or a snapshot chunk.
-    pub(super) fn store_timeout(&self) -> Duration {
+    pub(crate) fn store_timeout(&self) -> Duration {
         self.scaled(30)
     }
 
     /// The limit for a peer to sync and restore a snapshot.
-    pub(super) fn install_timeout(&self) -> Duration {
+    pub(crate) fn install_timeout(&self) -> Duration {
         self.scaled(600)
     }
 
     /// The limit for transferring leadership to one member, which takes four fsyncs in sequence.
-    pub(super) fn transfer_timeout(&self) -> Duration {
+    pub(crate) fn transfer_timeout(&self) -> Duration {
         self.election * 5 / 2
     }
 
     /// The pause between the heartbeats of a leader without a quorum. It leaves a follower time for its
     /// election timer and a second attempt.
-    pub(super) fn quorum_probe_interval(&self) -> Duration {
+    pub(crate) fn quorum_probe_interval(&self) -> Duration {
         4 * self.election
     }
 
     /// How long a leader's WAL may make no progress before it transfers leadership.
-    pub(super) fn stall_timeout(&self) -> Duration {
+    pub(crate) fn stall_timeout(&self) -> Duration {
         self.scaled(5)
     }
 }

@@ -11,26 +11,26 @@ use openraft::vote::leader_id_std;
 use openraft::{OptionalSend, RaftTypeConfig, TokioRuntime};
 
 /// One leader a term, so that a log position is (term, index), which is what etcd's `raft_term` means.
-pub(super) type LeaderId = leader_id_std::LeaderId<RaftTerm, MemberId>;
-pub(super) type CommittedLeaderId = leader_id_std::CommittedLeaderId<RaftTerm>;
-pub(super) type LogId = openraft::LogId<CommittedLeaderId>;
-pub(super) type Vote = openraft::Vote<LeaderId>;
-pub(super) type Membership = openraft::Membership<MemberId, Member>;
-pub(super) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, MemberId, Member>;
-pub(super) type Payload = openraft::EntryPayload<Proposal, MemberId, Member>;
-pub(super) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
-pub(super) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, MemberId, Member>;
-pub(super) type Snapshot =
-    openraft::Snapshot<CommittedLeaderId, MemberId, Member, super::checkpoint::SnapshotData>;
-pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
-pub(super) type Raft = openraft::Raft<TypeConfig, super::state_machine::StateMachine>;
+pub(crate) type LeaderId = leader_id_std::LeaderId<RaftTerm, MemberId>;
+pub(crate) type CommittedLeaderId = leader_id_std::CommittedLeaderId<RaftTerm>;
+pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
+pub(crate) type Vote = openraft::Vote<LeaderId>;
+pub(crate) type Membership = openraft::Membership<MemberId, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, MemberId, Member>;
+pub(crate) type Payload = openraft::EntryPayload<Proposal, MemberId, Member>;
+pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, MemberId, Member>;
+pub(crate) type Snapshot =
+    openraft::Snapshot<CommittedLeaderId, MemberId, Member, crate::log::checkpoint::SnapshotData>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, crate::log::state_machine::StateMachine>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct TypeConfig;
+pub(crate) struct TypeConfig;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Proposal;
-    /// Answers go from the state machine to [`super::proposals`] directly; openraft carries none.
+    /// Answers go from the state machine to [`crate::pending::proposals`] directly; openraft carries none.
     type R = ();
     type NodeId = MemberId;
     /// What a member was when it was added. It never changes afterwards: names and URLs that do
@@ -54,9 +54,9 @@ impl RaftTypeConfig for TypeConfig {
 }
 
 /// A term as openraft counts it. A cluster's first entry lies at the default term and its first election
-/// is for the next ([`super::found`]): 1 and 2, as in etcd.
+/// is for the next ([`crate::membership::bootstrap`]): 1 and 2, as in etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct RaftTerm(pub u64);
+pub(crate) struct RaftTerm(pub u64);
 
 impl Default for RaftTerm {
     fn default() -> Self {
@@ -81,9 +81,9 @@ impl openraft::vote::RaftTerm for RaftTerm {
 }
 
 /// An encoded [`kvorum_state::apply::Envelope`] as the log, the peers and apply carry it
-/// (with the kind byte of [`super::codec`] in front, so that nobody copies it again).
+/// (with the kind byte of [`crate::codec`] in front, so that nobody copies it again).
 #[derive(Clone, Debug)]
-pub(super) struct Proposal(pub Bytes);
+pub(crate) struct Proposal(pub Bytes);
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -92,10 +92,10 @@ impl fmt::Display for Proposal {
 }
 
 /// Calls a closure with openraft's answer to a write. We only want to hear of refusals.
-pub(super) struct OnAnswer<T>(Box<dyn FnOnce(T) + Send>);
+pub(crate) struct OnAnswer<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> OnAnswer<T> {
-    pub(super) fn new(call: impl FnOnce(T) + Send + 'static) -> Self {
+    pub(crate) fn new(call: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(call))
     }
 }
@@ -107,6 +107,6 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for OnAnswer<T> {
 }
 
 /// The log position as clients see it: the first entry is 1; 0 is before any entry.
-pub(super) fn client_index(position: Option<LogId>) -> u64 {
+pub(crate) fn client_index(position: Option<LogId>) -> u64 {
     position.map_or(0, |position| position.index + 1)
 }

@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::message::{LeaseRequest, LeaseStatus, Query};
-use super::{TimeToLive, leader};
 use crate::error::Error;
 use crate::host::Host;
+use crate::lease::{TimeToLive, leader};
 use crate::shared::Shared;
+use crate::transport::lease_message::{LeaseRequest, LeaseStatus, Query};
 use crate::transport::{Reply, Request};
 
 /// Keeps requests small, because they share a connection with heartbeats.

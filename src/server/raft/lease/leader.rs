@@ -11,10 +11,10 @@ use kvorum_state::lease::{LeaseCommand, Lessor, Timer};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::message::{LeaseReply, LeaseRequest, LeaseStatus, Query};
 use crate::error::Error;
-use crate::proposals::Proposed;
+use crate::pending::proposals::Proposed;
 use crate::shared::Shared;
+use crate::transport::lease_message::{LeaseReply, LeaseRequest, LeaseStatus, Query};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Expiries in flight. Client writes wait behind at most this many.

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use kvorum_storage::fs::{Disk, File, Fs, Space};
 
-use super::shared::Sending;
 use super::*;
+use crate::shared::Sending;
 
 /// The real disk until `broken` is set; then no sync succeeds.
 #[derive(Clone, Default)]

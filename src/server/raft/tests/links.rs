@@ -4,7 +4,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::*;
-use crate::failover;
+use crate::election::failover;
 use crate::types::{RaftTerm, Vote};
 
 const APPEND: u8 = 1;

@@ -23,6 +23,7 @@ mod outage;
 mod storage_suite;
 
 use super::*;
+use crate::election::{failover, transfer};
 use kvorum_core::clock::WallClock;
 use kvorum_core::membership::{Change, Member, Refusal};
 use kvorum_core::recovery::Epoch;
@@ -138,7 +139,7 @@ impl TestMember {
     fn start_on(&mut self, fs: Arc<dyn Fs>, snapshot_count: u64, timing: Timing) {
         let options = self.options(fs, snapshot_count, timing);
         let state = options.applier.state();
-        let handle = super::start(options).unwrap();
+        let handle = crate::start(options).unwrap();
         let accepting = tokio::spawn(accept(
             Arc::clone(&self.listener),
             handle.clone(),

@@ -4,9 +4,9 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::*;
-use crate::courier::Courier;
-use crate::log_store::LogStore;
-use crate::state_machine::StateMachine;
+use crate::log::state_machine::StateMachine;
+use crate::log::store::LogStore;
+use crate::pending::waker::Courier;
 use crate::types::{RaftTerm, TypeConfig};
 
 impl From<u64> for RaftTerm {

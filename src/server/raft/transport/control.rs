@@ -10,12 +10,12 @@ use bytes::BytesMut;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::dial::{Connection, dial};
-use super::frame::Frame;
-use super::message::{Link, Reply, Request};
-use crate::peers::Peer;
-use crate::probes::Measurement;
 use crate::shared::Shared;
+use crate::transport::dial::{Connection, dial};
+use crate::transport::frame::Frame;
+use crate::transport::message::{Link, Reply, Request};
+use crate::transport::peer::Peer;
+use crate::transport::probes::Measurement;
 
 const REDIAL_FIRST: Duration = Duration::from_millis(25);
 /// As often as etcd dials, so that a member that restarts is met within a heartbeat or two.
@@ -49,7 +49,7 @@ impl Control {
     }
 
     /// The peer has dialled us, so it can be reached: there is no pause before the next attempt.
-    pub(super) fn call_back(&self) {
+    pub(crate) fn call_back(&self) {
         self.called.notify_one();
     }
 

@@ -11,22 +11,22 @@ use kvorum_core::feature::MemberLevels;
 use kvorum_core::flags::HostUrl;
 use tokio::time::{sleep, timeout};
 
-use super::PREFACE;
-use super::frame::{FrameReader, FrameWriter};
-use super::message::{Hello, Link, Welcome};
 use crate::host::PeerStream;
-use crate::peers::Peer;
 use crate::shared::Shared;
+use crate::transport::PREFACE;
+use crate::transport::frame::{FrameReader, FrameWriter};
+use crate::transport::message::{Hello, Link, Welcome};
+use crate::transport::peer::Peer;
 
 /// An established connection.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub reader: FrameReader,
     pub writer: FrameWriter,
     pub peer_levels: MemberLevels,
 }
 
 /// Dials `peer` at its URLs in the member list, then at those that it advertised when it last dialed us.
-pub(super) async fn dial(shared: &Arc<Shared>, peer: &Peer, link: Link) -> io::Result<Connection> {
+pub(crate) async fn dial(shared: &Arc<Shared>, peer: &Peer, link: Link) -> io::Result<Connection> {
     let members = shared.state.members();
     let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
     let mut error =

@@ -10,12 +10,12 @@ use bytes::BytesMut;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::PING_LEVEL;
-use super::dial::{Connection, dial};
-use super::message::{Link, Propose, Refused, Request};
-use crate::peers::Peer;
-use crate::proposals::Outgoing;
+use crate::pending::proposals::Outgoing;
 use crate::shared::Shared;
+use crate::transport::PING_LEVEL;
+use crate::transport::dial::{Connection, dial};
+use crate::transport::message::{Link, Propose, Refused, Request};
+use crate::transport::peer::Peer;
 
 /// A frame ends behind the proposal that brings it here: what waited for a leader together may be more than one holds.
 const FRAME_BYTES: usize = 1 << 20;

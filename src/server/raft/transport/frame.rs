@@ -27,32 +27,32 @@ const READ_AHEAD: usize = 64 << 10;
 const ROOM_LEAST: usize = 4 << 10;
 
 #[derive(Clone, Debug)]
-pub(super) struct Frame {
+pub(crate) struct Frame {
     pub kind: u8,
     pub id: u64,
     pub body: Bytes,
 }
 
 /// Cuts a stream of bytes into frames. Dropping a pending `next` loses nothing.
-pub(super) struct FrameReader<R = ReadHalf<PeerStream>> {
+pub(crate) struct FrameReader<R = ReadHalf<PeerStream>> {
     from: R,
     buffer: BytesMut,
     received_bytes: Option<IntCounter>,
 }
 
 /// The sending half of a connection. Dropping it closes that direction.
-pub(super) struct FrameWriter {
+pub(crate) struct FrameWriter {
     to: WriteHalf<PeerStream>,
     sent_bytes: IntCounter,
 }
 
 impl FrameWriter {
-    pub(super) fn new(to: WriteHalf<PeerStream>, sent_bytes: IntCounter) -> Self {
+    pub(crate) fn new(to: WriteHalf<PeerStream>, sent_bytes: IntCounter) -> Self {
         Self { to, sent_bytes }
     }
 
     /// Sends the frames and leaves `frames` empty.
-    pub(super) async fn send(&mut self, frames: &mut BytesMut) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, frames: &mut BytesMut) -> io::Result<()> {
         self.sent_bytes.inc_by(frames.len() as u64);
         self.to.write_all_buf(frames).await?;
         // TLS may hold back the end of the last frame.
@@ -68,12 +68,12 @@ impl Drop for FrameWriter {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    pub(super) fn new(from: R) -> Self {
+    pub(crate) fn new(from: R) -> Self {
         Self { from, buffer: BytesMut::new(), received_bytes: None }
     }
 
     /// From now on what comes is counted.
-    pub(super) fn counted_by(self, received_bytes: IntCounter) -> Self {
+    pub(crate) fn counted_by(self, received_bytes: IntCounter) -> Self {
         Self { received_bytes: Some(received_bytes), ..self }
     }
 
@@ -81,7 +81,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     ///
     /// # Errors
     /// `UnexpectedEof` when the other side closed, even between two frames.
-    pub(super) async fn next(&mut self) -> io::Result<Frame> {
+    pub(crate) async fn next(&mut self) -> io::Result<Frame> {
         loop {
             if let Some(frame) = self.cut()? {
                 return Ok(frame);
@@ -91,7 +91,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// Like [`Self::next`], but fails with `TimedOut` if no byte arrives for `silence`.
-    pub(super) async fn next_unless_silent(&mut self, silence: Duration) -> io::Result<Frame> {
+    pub(crate) async fn next_unless_silent(&mut self, silence: Duration) -> io::Result<Frame> {
         loop {
             if let Some(frame) = self.cut()? {
                 return Ok(frame);
@@ -115,7 +115,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// A frame that is in the buffer already, if there is one.
-    pub(super) fn cut(&mut self) -> io::Result<Option<Frame>> {
+    pub(crate) fn cut(&mut self) -> io::Result<Option<Frame>> {
         let Some(length) = self.buffer.first_chunk().map(|length| u32::from_le_bytes(*length) as usize)
         else {
             return Ok(None);
@@ -134,7 +134,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 }
 
 /// Appends a frame whose body is what `fill` writes.
-pub(super) fn put_frame(to: &mut BytesMut, kind: u8, id: u64, fill: impl FnOnce(&mut BytesMut)) {
+pub(crate) fn put_frame(to: &mut BytesMut, kind: u8, id: u64, fill: impl FnOnce(&mut BytesMut)) {
     let start = to.len();
     to.put_u32_le(0);
     to.put_u8(kind);

@@ -5,9 +5,9 @@ use std::io;
 use bytes::BytesMut;
 use futures::FutureExt;
 
-use super::frame::{Frame, FrameReader};
-use super::message::{Hello, Propose, Refused, Reply, Request, SnapshotPart, Welcome};
 use crate::codec;
+use crate::transport::frame::{Frame, FrameReader};
+use crate::transport::message::{Hello, Propose, Refused, Reply, Request, SnapshotPart, Welcome};
 
 /// Decodes each frame in `stream` as every kind of message. Returns the valid messages, encoded again.
 pub fn reencode_frames(stream: &[u8]) -> Vec<u8> {

@@ -15,15 +15,16 @@ use openraft::raft::{
 };
 use prost::Message;
 
-use super::frame::{Frame, put_frame};
-use crate::codec::{self, bad, get_u8, get_u32, get_u64};
-use crate::failover::Leadership;
+use crate::codec;
+use crate::codec::{bad, get_u8, get_u32, get_u64};
+use crate::election::failover::Leadership;
 use crate::lease::{LeaseReply, LeaseRequest};
+use crate::transport::frame::{Frame, put_frame};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Which link a connection is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Link {
+pub(crate) enum Link {
     /// A leader's entries to one follower.
     Append = 1,
     /// Small messages that must never queue behind big ones: heartbeats, votes, reads, changes.
@@ -36,7 +37,7 @@ pub(super) enum Link {
 
 /// The first frame on every connection, after the preface.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Hello {
+pub(crate) struct Hello {
     pub cluster: u64,
     pub from: MemberId,
     pub to: MemberId,
@@ -50,7 +51,7 @@ pub(super) struct Hello {
 
 /// The answer to [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Welcome {
+pub(crate) enum Welcome {
     Accepted = 0,
     OtherCluster = 1,
     NotMe = 2,
@@ -111,30 +112,30 @@ pub(crate) enum Reply {
 }
 
 mod kind {
-    pub(super) const HELLO: u8 = 1;
-    pub(super) const WELCOME: u8 = 2;
-    pub(super) const APPEND: u8 = 10;
-    pub(super) const VOTE: u8 = 11;
-    pub(super) const PRE_VOTE: u8 = 12;
-    pub(super) const TRANSFER: u8 = 13;
-    pub(super) const READ_INDEX: u8 = 14;
-    pub(super) const CHANGE: u8 = 15;
-    pub(super) const PING: u8 = 16;
-    pub(super) const SNAPSHOT: u8 = 17;
-    pub(super) const STOPPED: u8 = 18;
-    pub(super) const LOST: u8 = 19;
-    pub(super) const FOLLOWS: u8 = 22;
-    pub(super) const UNSUPPORTED: u8 = 23;
-    pub(super) const LEASE: u8 = 24;
-    pub(super) const PROPOSE: u8 = 20;
-    pub(super) const REFUSED: u8 = 21;
-    pub(super) const SNAPSHOT_HEAD: u8 = 30;
-    pub(super) const SNAPSHOT_PIECE: u8 = 31;
-    pub(super) const SNAPSHOT_END: u8 = 32;
+    pub(crate) const HELLO: u8 = 1;
+    pub(crate) const WELCOME: u8 = 2;
+    pub(crate) const APPEND: u8 = 10;
+    pub(crate) const VOTE: u8 = 11;
+    pub(crate) const PRE_VOTE: u8 = 12;
+    pub(crate) const TRANSFER: u8 = 13;
+    pub(crate) const READ_INDEX: u8 = 14;
+    pub(crate) const CHANGE: u8 = 15;
+    pub(crate) const PING: u8 = 16;
+    pub(crate) const SNAPSHOT: u8 = 17;
+    pub(crate) const STOPPED: u8 = 18;
+    pub(crate) const LOST: u8 = 19;
+    pub(crate) const FOLLOWS: u8 = 22;
+    pub(crate) const UNSUPPORTED: u8 = 23;
+    pub(crate) const LEASE: u8 = 24;
+    pub(crate) const PROPOSE: u8 = 20;
+    pub(crate) const REFUSED: u8 = 21;
+    pub(crate) const SNAPSHOT_HEAD: u8 = 30;
+    pub(crate) const SNAPSHOT_PIECE: u8 = 31;
+    pub(crate) const SNAPSHOT_END: u8 = 32;
 }
 
 impl Frame {
-    pub(super) fn is_ping(&self) -> bool {
+    pub(crate) fn is_ping(&self) -> bool {
         self.kind == kind::PING
     }
 }
@@ -144,7 +145,7 @@ fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
 }
 
 impl Hello {
-    pub(super) fn put(&self, to: &mut BytesMut) {
+    pub(crate) fn put(&self, to: &mut BytesMut) {
         put_frame(to, kind::HELLO, 0, |body| {
             body.put_u64_le(self.cluster);
             body.put_u64_le(self.from.0);
@@ -156,7 +157,7 @@ impl Hello {
         });
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         if frame.kind != kind::HELLO {
             return unexpected(&frame, "a hello");
         }
@@ -205,14 +206,14 @@ fn get_urls(body: &mut Bytes) -> io::Result<Vec<String>> {
 }
 
 impl Welcome {
-    pub(super) fn put(self, levels: MemberLevels, to: &mut BytesMut) {
+    pub(crate) fn put(self, levels: MemberLevels, to: &mut BytesMut) {
         put_frame(to, kind::WELCOME, 0, |body| {
             body.put_u8(self as u8);
             put_levels(body, levels);
         });
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<(Self, MemberLevels)> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<(Self, MemberLevels)> {
         if frame.kind != kind::WELCOME {
             return unexpected(&frame, "a handshake response");
         }
@@ -230,7 +231,7 @@ impl Welcome {
 }
 
 impl Request {
-    pub(super) fn put(&self, id: u64, to: &mut BytesMut) {
+    pub(crate) fn put(&self, id: u64, to: &mut BytesMut) {
         match self {
             Self::Append(request) => put_frame(to, kind::APPEND, id, |body| put_append(body, request)),
             Self::Vote(request) => put_frame(to, kind::VOTE, id, |body| put_vote_request(body, request)),
@@ -257,7 +258,7 @@ impl Request {
         }
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         let body = &mut frame.body;
         Ok(match frame.kind {
             kind::APPEND => Self::Append(get_append(body)?),
@@ -279,7 +280,7 @@ impl Request {
 }
 
 impl Reply {
-    pub(super) fn put(&self, id: u64, to: &mut BytesMut) {
+    pub(crate) fn put(&self, id: u64, to: &mut BytesMut) {
         match self {
             Self::Append(result) => put_frame(to, kind::APPEND, id, |body| put_append_result(body, result)),
             Self::Vote(response) => put_frame(to, kind::VOTE, id, |body| {
@@ -308,7 +309,7 @@ impl Reply {
         }
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         let body = &mut frame.body;
         Ok(match frame.kind {
             kind::APPEND => Self::Append(get_append_result(body)?),
@@ -407,13 +408,13 @@ fn get_append_result(body: &mut Bytes) -> io::Result<StreamAppendResult<TypeConf
 }
 
 /// Proposals of a follower for the leader of `term`, and for no other.
-pub(super) struct Propose {
+pub(crate) struct Propose {
     pub term: u64,
     pub proposals: Vec<(u64, Bytes)>,
 }
 
 impl Propose {
-    pub(super) fn put<'a>(
+    pub(crate) fn put<'a>(
         term: u64,
         proposals: impl ExactSizeIterator<Item = (u64, &'a Bytes)>,
         to: &mut BytesMut,
@@ -429,7 +430,7 @@ impl Propose {
         });
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         if frame.kind != kind::PROPOSE {
             return unexpected(&frame, "proposals");
         }
@@ -444,19 +445,19 @@ impl Propose {
 }
 
 /// Proposals that the leader did not take and never will. An empty list answers a ping.
-pub(super) struct Refused {
+pub(crate) struct Refused {
     pub term: u64,
     pub sequences: Vec<u64>,
 }
 
 impl Refused {
-    pub(super) fn put(&self, to: &mut BytesMut) {
+    pub(crate) fn put(&self, to: &mut BytesMut) {
         put_frame(to, kind::REFUSED, self.term, |body| {
             self.sequences.iter().for_each(|sequence| body.put_u64_le(*sequence))
         });
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         if frame.kind != kind::REFUSED {
             return unexpected(&frame, "refused proposals");
         }
@@ -469,14 +470,14 @@ impl Refused {
 }
 
 /// The parts of a checkpoint under way.
-pub(super) enum SnapshotPart {
+pub(crate) enum SnapshotPart {
     Head { vote: Vote, meta: Bytes },
     Piece(Bytes),
     End,
 }
 
 impl SnapshotPart {
-    pub(super) fn put(&self, to: &mut BytesMut) {
+    pub(crate) fn put(&self, to: &mut BytesMut) {
         match self {
             Self::Head { vote, meta } => put_frame(to, kind::SNAPSHOT_HEAD, 0, |body| {
                 codec::put_vote(body, vote);
@@ -487,7 +488,7 @@ impl SnapshotPart {
         }
     }
 
-    pub(super) fn get(mut frame: Frame) -> io::Result<Self> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         match frame.kind {
             kind::SNAPSHOT_HEAD => {
                 Ok(Self::Head { vote: codec::get_vote(&mut frame.body)?, meta: frame.body })

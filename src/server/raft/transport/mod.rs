@@ -12,32 +12,29 @@
 //! then frames: requests from the dialler, answers to it
 //! ```
 
-mod append;
-mod control;
-mod dial;
-mod forward;
-mod frame;
-mod fuzz;
-mod lag;
-mod message;
-mod names;
-mod network;
-mod notice;
-mod serve;
-mod snapshot;
+pub(crate) mod control;
+pub(crate) mod dial;
+pub(crate) mod forward;
+pub(crate) mod frame;
+pub(crate) mod fuzz;
+pub(crate) mod lease_message;
+pub(crate) mod message;
+pub(crate) mod peer;
+pub(crate) mod probes;
+pub(crate) mod resolver;
 
 use kvorum_core::feature::FeatureLevel;
 
-pub(super) use self::control::Control;
-pub(super) use self::forward::Forward;
-pub use self::fuzz::reencode_frames;
-pub(super) use self::message::{Reply, Request};
-pub use self::names::Names;
-pub(super) use self::network::Network;
-pub(super) use self::serve::{serve, write};
+pub(crate) use crate::peer_server::{serve, write};
+pub(crate) use crate::replication::network::Network;
+pub(crate) use crate::transport::control::Control;
+pub(crate) use crate::transport::forward::Forward;
+pub use crate::transport::fuzz::reencode_frames;
+pub(crate) use crate::transport::message::{Reply, Request};
+pub use crate::transport::resolver::Names;
 
 /// The level from which the forward and snapshot links carry pings.
-const PING_LEVEL: FeatureLevel = FeatureLevel(2);
+pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// The first bytes of every connection between members; no HTTP request begins like this.
 pub const PREFACE: &[u8] = b"KVORUM1\n";

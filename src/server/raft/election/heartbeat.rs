@@ -1,0 +1,132 @@
+//! The leader's periodic work: it sends heartbeats, and makes way if it has no quorum or its disk hangs.
+//!
+//! An openraft leader does not step down when it loses its quorum. Its heartbeats would keep the followers that
+//! still receive them from voting, so it sends only an occasional one until a quorum responds again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::election::transfer;
+use crate::monitor as status;
+use crate::shared::Shared;
+use crate::types::client_index;
+
+/// Runs until Raft stops. It sleeps unless this member leads other members.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let Ok(raft) = shared.raft() else { return };
+    let (mut elections, metrics) = (raft.server_metrics(), raft.metrics());
+    let mut tick = interval(shared.timing.heartbeat);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut probe, mut stall) = (QuorumProbe::default(), StallDetector::default());
+    loop {
+        let leads_others = {
+            let seen = elections.borrow_watched();
+            let mut members = seen.membership_config.membership().nodes();
+            seen.state == ServerState::Leader && members.any(|(id, _)| *id != shared.me)
+        };
+        if !leads_others {
+            (probe, stall) = Default::default();
+            if WatchReceiver::changed(&mut elections).await.is_err() {
+                return;
+            }
+            continue;
+        }
+        tick.tick().await;
+        let now = Instant::now();
+        let (has_quorum, synced) = {
+            let metrics = metrics.borrow_watched();
+            let synced = metrics.replication.as_ref().and_then(|all| *all.get(&shared.me)?);
+            (!status::has_lost_quorum(&shared, &metrics), client_index(synced))
+        };
+        if has_quorum {
+            probe = QuorumProbe::default();
+            if stall.is_stalled(now, synced, shared.committed(), shared.timing.stall_timeout()) {
+                shared.spawn(resign(Arc::clone(&shared)));
+            }
+        } else if !probe.is_due(
+            now,
+            shared.peers.connects_quorum_since(now),
+            shared.timing.quorum_probe_interval(),
+        ) {
+            continue;
+        }
+        if raft.trigger().heartbeat().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The followers commit without this member's disk, but its unsynced entries pile up in memory.
+async fn resign(shared: Arc<Shared>) {
+    tracing::warn!("the WAL sync is stalled; giving up leadership");
+    if let Err(error) = transfer::to_best(&shared, shared.request_deadline()).await {
+        tracing::warn!(%error, "leadership transfer was not confirmed");
+    }
+}
+
+/// Decides when a leader without a quorum sends a heartbeat.
+#[derive(Default)]
+struct QuorumProbe {
+    sent: Option<Instant>,
+    was_connected: bool,
+}
+
+impl QuorumProbe {
+    /// A probe is due once per `interval`, and when a majority has reconnected.
+    fn is_due(&mut self, now: Instant, is_connected: bool, interval: Duration) -> bool {
+        let has_reconnected = !std::mem::replace(&mut self.was_connected, is_connected) && is_connected;
+        let is_due = has_reconnected || self.sent.is_none_or(|sent| now - sent >= interval);
+        if is_due {
+            self.sent = Some(now);
+        }
+        is_due
+    }
+}
+
+/// Detects a leader whose own WAL stands still behind the commit index.
+#[derive(Default)]
+struct StallDetector {
+    /// The synced index, and since when it has been behind.
+    behind: Option<(u64, Instant)>,
+}
+
+impl StallDetector {
+    /// Returns true at most once per `timeout`.
+    fn is_stalled(&mut self, now: Instant, synced: u64, committed: u64, timeout: Duration) -> bool {
+        let unchanged = self.behind.filter(|(index, _)| *index == synced);
+        self.behind = (synced < committed).then(|| unchanged.unwrap_or((synced, now)));
+        self.behind.take_if(|(_, since)| now - *since >= timeout).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_leader_without_a_quorum_probes_rarely_or_after_a_reconnect() {
+        let (start, mut probe) = (Instant::now(), QuorumProbe::default());
+        let due = (0..12).filter(|second| probe.is_due(start + SECOND * *second, *second >= 6, 4 * SECOND));
+        assert_eq!(due.collect::<Vec<_>>(), [0, 4, 6, 10]);
+    }
+
+    #[test]
+    fn only_a_wal_that_stands_still_behind_the_commit_index_is_stalled() {
+        let stalled_at = |indexes: fn(u64) -> (u64, u64)| {
+            let (start, mut detector) = (Instant::now(), StallDetector::default());
+            (0..20).find(|second| {
+                let (synced, committed) = indexes(u64::from(*second));
+                detector.is_stalled(start + SECOND * *second, synced, committed, 5 * SECOND)
+            })
+        };
+        assert_eq!(stalled_at(|_| (7, 7)), None);
+        assert_eq!(stalled_at(|second| (second / 2, second + 9)), None);
+        assert_eq!(stalled_at(|second| (second.min(3), second)), Some(9));
+    }
+}

@@ -1,0 +1,26 @@
+//! Keeps a voter that has lost acknowledged entries from electing a leader that lacks them.
+//!
+//! Raft protects a committed entry because a majority holds it, and refuses candidates without it. A voter whose data
+//! directory was rolled back would grant such a vote. So each member remembers the last entry that a leader has
+//! reported as committed, or as acknowledged by this member but now missing. It votes only for logs that reach that
+//! entry, its own included. For a member that has lost nothing, this rules out only candidates that cannot win.
+
+use parking_lot::Mutex;
+
+use crate::types::LogId;
+
+/// The entry that a candidate's log must reach. It is not stored, because the disk is what failed.
+#[derive(Default)]
+pub(crate) struct VoteFloor(Mutex<Option<LogId>>);
+
+impl VoteFloor {
+    pub(crate) fn raise(&self, entry: Option<LogId>) {
+        let mut floor = self.0.lock();
+        *floor = entry.max(*floor);
+    }
+
+    /// Returns whether a log that ends with `last` may get this member's vote.
+    pub(crate) fn admits(&self, last: Option<LogId>) -> bool {
+        last >= *self.0.lock()
+    }
+}

@@ -1,0 +1,281 @@
+//! A log that is made to begin anew with one voter, after the majority is lost. Done on the disk, before Raft
+//! starts on it.
+//!
+//! The whole tail is kept: an entry that nobody acknowledged may appear, one that was acknowledged may not
+//! vanish. (etcd's `--force-new-cluster` cuts the log behind the last entry that is known to be committed, and
+//! followers hear of that one message late.) Behind the tail come, in a term above every one seen here: the vote,
+//! revisions to leave out where something may be lost, and the membership of this member alone, which makes all
+//! of it committed. The others leave the replicated list as if they had been removed.
+//!
+//! Of a damaged disk that is done to what can be read of it, which `salvage` makes a whole log of before.
+//!
+//! What is written follows from [`Anew`] alone, and first cuts off whatever an earlier attempt has left: doing it
+//! again after a crash ends the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use kvorum_core::recovery::LogId;
+use kvorum_core::types::MemberId;
+use kvorum_state::apply::{Command, Envelope, ProposalId};
+use kvorum_state::engine;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::fs::{Disk, Fs};
+use kvorum_storage::wal::{Entry, Look, Options, Record, Wal};
+
+use crate::codec;
+use crate::codec::bad;
+use crate::log::checkpoint;
+use crate::recovery::position::last_membership;
+use crate::recovery::salvage;
+use crate::types::{Membership, Payload, RaftTerm, SnapshotMeta, Vote};
+
+/// One voter and what it keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Anew {
+    pub me: MemberId,
+    /// The last entry that is kept; the log must end with it, but for what an earlier attempt has left.
+    pub last: LogId,
+    /// The term of what is written: above every term that this disk has seen.
+    pub term: u64,
+    /// Revisions to leave out and mark as compacted; 0 for none.
+    pub bump: u64,
+}
+
+/// Writes it; durable when this returns. No server may run on the disk. What cannot be read of a damaged one is gone
+/// then.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidData`] when log or checkpoints are so damaged that what can be read does not reach the last
+/// entry that is to be kept, or do not know this member; any other kind when they cannot be read or written now.
+pub fn begin_anew(wal: &Path, snap: &Path, anew: &Anew) -> io::Result<()> {
+    let fs: Arc<dyn Fs> = Arc::new(Disk::default());
+    let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
+    let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
+    salvage::mend(&fs, wal, checkpoint.as_ref(), anew.last)?;
+    // After the log: without it, an older checkpoint is not where the disk stands.
+    Checkpoints::drop_newer_at(snap, file.map(|file| file.position))?;
+    begin_anew_on(fs, wal, checkpoint.unwrap_or_default(), anew)
+}
+
+fn begin_anew_on(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<()> {
+    let mut log = Look::on(&*fs, wal)?;
+    if let Some(damage) = log.damage.take() {
+        return Err(damage.into());
+    }
+    let records = records(&log, checkpoint, anew)?;
+    let (wal, _) = Wal::open_on(fs, wal, Options::default())?;
+    wal.write(records)
+}
+
+fn records(log: &Look, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<Vec<Record>> {
+    // Inside, the first entry is 0: what clients count as the last index is where the new entries begin.
+    let begin = anew.last.index.0;
+    let last =
+        begin.checked_sub(1).ok_or_else(|| bad("cannot force a new cluster from an empty log".into()))?;
+    let members = last_membership(log, begin)?.unwrap_or(checkpoint.last_membership);
+    let Some(me) = members.membership().get_node(&anew.me).cloned() else {
+        return Err(bad(format!("member {} does not belong to the last membership of its log", anew.me)));
+    };
+    let mut records = Vec::new();
+    // A checkpoint that came from a leader is ahead of the log until the log is told.
+    if let Some(held) = checkpoint.last_log_id.filter(|held| held.index >= last)
+        && log.recovered.last.is_none_or(|end| end < held.index)
+    {
+        records.push(Record::Purged { through: held.index, position: codec::position_bytes(&held) });
+    }
+    records.push(Record::TruncateAfter(Some(last)));
+    records.push(Record::Vote(codec::vote_bytes(&Vote::new(RaftTerm(anew.term), anew.me))));
+    let alone = Membership::new(vec![BTreeSet::from([anew.me])], BTreeMap::from([(anew.me, me)]));
+    let alone = alone.map_err(|error| bad(error.to_string()))?;
+    let mut index = begin;
+    for payload in bump(anew.bump).into_iter().chain([Payload::Membership(alone)]) {
+        let payload = codec::payload_bytes(&payload);
+        records.push(Record::Entry(Entry { index, term: anew.term, payload }));
+        index += 1;
+    }
+    let committed = codec::position(anew.term, index - 1);
+    records.push(Record::Committed(codec::position_bytes(&committed)));
+    Ok(records)
+}
+
+fn bump(by: u64) -> Option<Payload> {
+    let envelope = Envelope { id: ProposalId::default(), command: Command::BumpRevision { by } };
+    (by > 0).then(|| Payload::Normal(codec::proposal(&envelope.encode())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::StoredMembership;
+    use kvorum_core::membership::Member;
+    use kvorum_core::types::{LogIndex, Term};
+    use kvorum_storage::fs_forgetful::Forgetful;
+    use rand::SeedableRng;
+    use rand::rngs::StdRng;
+
+    const FOLDER: &str = "/wal";
+    const ANEW: Anew =
+        Anew { me: MemberId(2), last: LogId { term: Term(3), index: LogIndex(9) }, term: 8, bump: 1000 };
+
+    fn three() -> Membership {
+        let member = |id| Member { id: MemberId(id), name: format!("m{id}"), ..Member::default() };
+        Membership::from((1..=3).map(|id| (MemberId(id), member(id))).collect::<BTreeMap<_, _>>())
+    }
+
+    /// A log of nine entries, the first of which is a membership of three.
+    fn disk() -> Forgetful {
+        let fs = Forgetful::default();
+        let (wal, _) = Wal::open_on(Arc::new(fs.clone()), Path::new(FOLDER), Options::default()).unwrap();
+        let entry = |index| {
+            let payload = if index == 0 { Payload::Membership(three()) } else { Payload::Blank };
+            let term = if index < 4 { 1 } else { 3 };
+            Record::Entry(Entry { index, term, payload: codec::payload_bytes(&payload) })
+        };
+        let vote = Record::Vote(codec::vote_bytes(&Vote::new(RaftTerm(7), MemberId(1))));
+        // A batch that is damaged is lost from there to its end.
+        wal.write((0..7).map(entry).collect()).unwrap();
+        wal.write((7..9).map(entry).chain([vote]).collect()).unwrap();
+        drop(wal);
+        fs
+    }
+
+    fn operate(fs: &Forgetful) -> io::Result<()> {
+        begin_anew_on(Arc::new(fs.clone()), Path::new(FOLDER), SnapshotMeta::default(), &ANEW)
+    }
+
+    /// Everything that a start would see.
+    fn told(fs: &Forgetful) -> String {
+        let log = Look::on(fs, Path::new(FOLDER)).unwrap();
+        assert!(log.damage.is_none(), "{:?}", log.damage);
+        format!("{:?} {:?}", log.recovered, log.read(0..100, usize::MAX).unwrap())
+    }
+
+    #[test]
+    fn the_tail_stays_and_one_voter_has_committed_it() {
+        let fs = disk();
+        operate(&fs).unwrap();
+        let log = Look::on(&fs, Path::new(FOLDER)).unwrap();
+        assert_eq!(log.terms(), [(1, 0), (3, 4), (8, 9)]);
+        assert_eq!(log.recovered.last, Some(10));
+        let committed = codec::get_position(&mut log.recovered.committed.clone().unwrap()).unwrap();
+        assert_eq!(committed, codec::position(8, 10));
+        assert_eq!(codec::get_vote(&mut log.recovered.vote.clone().unwrap()).unwrap().leader_id.term.0, 8);
+        let stored = last_membership(&log, u64::MAX).unwrap().unwrap();
+        assert_eq!(stored.voter_ids().collect::<Vec<_>>(), [MemberId(2)]);
+        assert_eq!(stored.nodes().map(|(_, member)| member.name.as_str()).collect::<Vec<_>>(), ["m2"]);
+        assert!(last_membership(&log, 9).unwrap().unwrap().voter_ids().count() == 3);
+    }
+
+    /// As [`begin_anew`], on this disk.
+    fn mend_and_operate(fs: &Forgetful, checkpoint: &SnapshotMeta, last: u64) -> io::Result<()> {
+        let disk: Arc<dyn Fs> = Arc::new(fs.clone());
+        let anew = Anew { last: LogId { term: Term(3), index: LogIndex(last) }, ..ANEW };
+        salvage::mend(&disk, Path::new(FOLDER), Some(checkpoint), anew.last)?;
+        begin_anew_on(disk, Path::new(FOLDER), checkpoint.clone(), &anew)
+    }
+
+    /// The seventh entry cannot be read any more, and later batches say that it was durable.
+    fn damaged_disk() -> Forgetful {
+        let fs = disk();
+        let (wal, _) = Wal::open_on(Arc::new(fs.clone()), Path::new(FOLDER), Options::default()).unwrap();
+        wal.write(vec![Record::Committed(codec::position_bytes(&codec::position(3, 8)))]).unwrap();
+        drop(wal);
+        let segment = Path::new(FOLDER).join("0000000000000001.log");
+        let mut bytes = vec![0; 4096];
+        fs.open(&segment).unwrap().read_at(&mut bytes, 0).unwrap();
+        // The index of the entry stands behind the head of its record.
+        let entry = [6_u64.to_le_bytes(), 3_u64.to_le_bytes()].concat();
+        let at = bytes.windows(16).position(|window| window == entry).unwrap();
+        fs.flip(&segment, at);
+        fs
+    }
+
+    /// One that ends with the entry of this term and index.
+    fn checkpoint_at(term: u64, index: u64) -> SnapshotMeta {
+        let members = StoredMembership::new(Some(codec::position(1, 0)), three());
+        SnapshotMeta { last_log_id: Some(codec::position(term, index)), last_membership: members }
+    }
+
+    #[test]
+    fn a_damaged_log_begins_anew_with_what_can_be_read_of_it_however_often_power_is_lost() {
+        let refused = mend_and_operate(&damaged_disk(), &SnapshotMeta::default(), 9).unwrap_err();
+        assert!(refused.to_string().contains("up to entry 3.6 only, not to 3.9"), "{refused}");
+        let terms = mended_through_every_crash(&SnapshotMeta::default(), 6);
+        assert_eq!(terms, [(1, 0), (3, 4), (8, 6)]);
+    }
+
+    #[test]
+    fn damage_that_a_checkpoint_covers_costs_nothing_however_often_power_is_lost() {
+        assert_eq!(mended_through_every_crash(&checkpoint_at(3, 6), 9), [(3, 7), (8, 9)]);
+    }
+
+    /// The terms of the log that it ends with, wherever power is lost before it is done again.
+    fn mended_through_every_crash(checkpoint: &SnapshotMeta, last: u64) -> Vec<(u64, u64)> {
+        assert!(Look::on(&damaged_disk(), Path::new(FOLDER)).unwrap().damage.is_some());
+        let mend = |fs: &Forgetful| mend_and_operate(fs, checkpoint, last);
+        let (mended, crashes) = through_every_crash(damaged_disk, 10, mend);
+        assert!(crashes > 200, "only {crashes} crashes were tried");
+        Look::on(&mended, Path::new(FOLDER)).unwrap().terms()
+    }
+
+    /// Power is lost after each operation on the disk in turn, and every page that was not synced may be lost, by so
+    /// many tosses of the coins. Done again, it ends as on the disk that is returned, where power was never lost.
+    fn through_every_crash(
+        disk: impl Fn() -> Forgetful,
+        seeds: u64,
+        operate: impl Fn(&Forgetful) -> io::Result<()>,
+    ) -> (Forgetful, usize) {
+        let whole = disk();
+        operate(&whole).unwrap();
+        let right = told(&whole);
+        let mut crashes = 0;
+        for operations in 0.. {
+            let fs = disk();
+            fs.lose_power_after(operations);
+            let done = operate(&fs).is_ok();
+            for seed in 0..seeds {
+                let after = fs.crash(&mut StdRng::seed_from_u64(seed));
+                operate(&after).unwrap();
+                assert_eq!(told(&after), right, "power lost after {operations} operations, seed {seed}");
+                crashes += 1;
+            }
+            if done && !fs.has_lost_power() {
+                break;
+            }
+        }
+        (whole, crashes)
+    }
+
+    #[test]
+    fn a_member_that_the_log_does_not_know_cannot_begin_anew() {
+        let anew = Anew { me: MemberId(9), ..ANEW };
+        let fs = Arc::new(disk());
+        let before = told(&fs);
+        let refused = begin_anew_on(fs.clone(), Path::new(FOLDER), SnapshotMeta::default(), &anew);
+        assert!(refused.unwrap_err().to_string().contains("member 9 does not belong"));
+        assert_eq!(told(&fs), before);
+    }
+
+    #[test]
+    fn a_checkpoint_that_is_ahead_of_the_log_is_what_is_kept() {
+        let fs = disk();
+        let checkpoint = checkpoint_at(6, 19);
+        let anew = Anew { last: LogId { term: Term(6), index: LogIndex(20) }, ..ANEW };
+        for _ in 0..2 {
+            begin_anew_on(Arc::new(fs.clone()), Path::new(FOLDER), checkpoint.clone(), &anew).unwrap();
+            let log = Look::on(&fs, Path::new(FOLDER)).unwrap();
+            assert!(log.damage.is_none());
+            assert_eq!(log.terms(), [(8, 20)]);
+            assert_eq!(log.recovered.last, Some(21));
+        }
+    }
+
+    #[test]
+    fn a_crash_at_any_step_ends_the_same_once_it_is_done_again() {
+        let (_, crashes) = through_every_crash(disk, 20, operate);
+        assert!(crashes > 100, "only {crashes} crashes were tried");
+    }
+}

@@ -1,0 +1,196 @@
+//! Where a member's log stands: of one that runs, and of a disk that nobody runs on.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use kvorum_core::recovery::{self, CHECKSUM_OK, Config, Position};
+use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_state::engine;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::wal::{self, Look};
+use openraft::async_runtime::watch::WatchReceiver;
+
+use crate::codec;
+use crate::log::checkpoint;
+use crate::recovery::salvage;
+use crate::recovery::salvage::Left;
+use crate::shared::Shared;
+use crate::types::{LogId, Membership, Payload, SnapshotMeta, StoredMembership, client_index};
+
+/// Entries are looked through from the end in pieces of so many.
+const PIECE: u64 = 1024;
+
+/// Log and checkpoint were read whole when the member started, or it would not run.
+pub(crate) fn of_running(shared: &Shared) -> Position {
+    let Ok(raft) = shared.raft() else { return Position::default() };
+    let status = shared.status().now(shared);
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched().clone();
+    let applied = shared.state.applied();
+    let terms = terms(shared.wal.terms());
+    // Whatever the log itself does not hold any more lies in a checkpoint.
+    let last_term = terms.last().map_or(term(metrics.snapshot), |began| began.term.0);
+    let committed =
+        metrics.cluster_committed.filter(|committed| client_index(Some(*committed)) > applied.0.0);
+    let committed = committed.map_or((applied.0.0, applied.1.0), |id| (id.index + 1, id.leader_id.term.0));
+    Position {
+        leader: status.leader.map(|leader| leader.to_string()).unwrap_or_default(),
+        term: status.term.0,
+        last_term,
+        last_index: status.last_log.0,
+        committed_term: committed.1,
+        committed: committed.0,
+        applied_term: applied.1.0,
+        applied: applied.0.0,
+        checkpoint: client_index(metrics.snapshot),
+        terms,
+        config: config(&metrics.membership_config),
+        applied_config: config(&shared.memberships.borrow()),
+        checksum: CHECKSUM_OK.to_owned(),
+        ..Position::default()
+    }
+}
+
+/// Reads where the disk stands, without changing anything on it. What cannot be read is said in the checksum's
+/// verdict; the position is then that of what a cluster could begin anew from, or else of the log's part before that.
+pub fn inspect(wal: &Path, snap: &Path) -> Position {
+    let mut problems = Vec::new();
+    let mut disk = Disk::default();
+    let checkpoints = Checkpoints::read_only(snap);
+    let verified = |file| engine::verify(&checkpoints, &file).and_then(|()| checkpoint::meta(&file));
+    match checkpoints.latest().and_then(|file| file.map(verified).transpose()) {
+        Ok(checkpoint) => disk = Disk::with(checkpoint),
+        Err(error) => problems.push(error.to_string()),
+    }
+    match Look::at(wal) {
+        Ok(log) => {
+            problems.extend(log.damage.as_ref().map(wal::Error::to_string));
+            if problems.is_empty() && salvage::has_gap(&log.recovered, disk.end_of_checkpoint()) {
+                problems.push(format!("{} in {}", salvage::NO_CHECKPOINT, wal.display()));
+            }
+            if let Err(error) = disk.read(&log) {
+                problems.push(format!("log in {}: {error}", wal.display()));
+            }
+        }
+        Err(error) => problems.push(error.to_string()),
+    }
+    if problems.is_empty() {
+        return Position { checksum: CHECKSUM_OK.to_owned(), ..disk.position() };
+    }
+    let left = Left::at(wal, snap).and_then(|left| left.map(|left| left.disk()).transpose());
+    let salvageable = matches!(left, Ok(Some(_)));
+    match left {
+        Ok(Some(left)) => disk = left,
+        Ok(None) => problems.push(salvage::NOTHING_LEFT.to_owned()),
+        Err(error) => problems.push(error.to_string()),
+    }
+    problems.dedup();
+    Position { checksum: problems.join("; "), salvageable, ..disk.position() }
+}
+
+/// What was read of a disk.
+#[derive(Default)]
+pub(crate) struct Disk {
+    checkpoint: Option<(Option<LogId>, StoredMembership)>,
+    vote_term: u64,
+    committed: Option<LogId>,
+    last: Option<LogId>,
+    terms: Vec<recovery::LogId>,
+    /// The last membership in the log.
+    membership: Option<StoredMembership>,
+    /// The last one in the log that is known to be committed.
+    committed_membership: Option<StoredMembership>,
+}
+
+impl Disk {
+    pub(crate) fn with(checkpoint: Option<SnapshotMeta>) -> Disk {
+        let checkpoint = checkpoint.map(|meta| (meta.last_log_id, meta.last_membership));
+        Disk { checkpoint, ..Disk::default() }
+    }
+
+    fn end_of_checkpoint(&self) -> Option<LogId> {
+        self.checkpoint.as_ref().and_then(|(last, _)| *last)
+    }
+
+    pub(crate) fn read(&mut self, log: &Look) -> io::Result<()> {
+        let position = |bytes: &Bytes| codec::get_position(&mut bytes.clone());
+        let recovered = &log.recovered;
+        self.terms = terms(log.terms());
+        let purged = recovered.purged.as_ref().map(|(_, purged)| position(purged)).transpose()?;
+        let last = recovered.last.zip(recovered.last_term).map(|(index, term)| codec::position(term, index));
+        self.last = last.max(purged);
+        self.committed = recovered.committed.as_ref().map(position).transpose()?;
+        if let Some(vote) = &recovered.vote {
+            self.vote_term = codec::get_vote(&mut vote.clone())?.leader_id.term.0;
+        }
+        self.membership = last_membership(log, u64::MAX)?;
+        self.committed_membership = last_membership(log, client_index(self.committed))?;
+        Ok(())
+    }
+
+    pub(crate) fn position(self) -> Position {
+        let (checkpoint, from_checkpoint) = self.checkpoint.unwrap_or_default();
+        let last = self.last.max(checkpoint);
+        // Of a damaged log the end may be missing that was committed.
+        let committed = self.committed.min(last).max(checkpoint);
+        let newest =
+            |from_log: Option<StoredMembership>| config(&from_log.unwrap_or(from_checkpoint.clone()));
+        Position {
+            term: self.vote_term.max(term(last)),
+            last_term: term(last),
+            last_index: client_index(last),
+            committed_term: term(committed),
+            committed: client_index(committed),
+            // A start applies all that is known to be committed before anything else.
+            applied_term: term(committed),
+            applied: client_index(committed),
+            checkpoint: client_index(checkpoint),
+            terms: self.terms,
+            config: newest(self.membership),
+            applied_config: newest(self.committed_membership),
+            ..Position::default()
+        }
+    }
+}
+
+/// The last membership among the entries of a log below index `end`.
+pub(crate) fn last_membership(log: &Look, end: u64) -> io::Result<Option<StoredMembership>> {
+    let (Some(first), Some(last)) = (log.recovered.first, log.recovered.last) else { return Ok(None) };
+    let mut end = end.min(last + 1);
+    while end > first {
+        let start = end.saturating_sub(PIECE).max(first);
+        for read in log.read(start..end, usize::MAX)?.into_iter().rev() {
+            let position = codec::position(read.term, read.index);
+            if codec::is_membership(&read.payload)
+                && let Payload::Membership(membership) = codec::payload(read.payload)?
+            {
+                return Ok(Some(StoredMembership::new(Some(position), membership)));
+            }
+        }
+        end = start;
+    }
+    Ok(None)
+}
+
+fn terms(raw: Vec<(u64, u64)>) -> Vec<recovery::LogId> {
+    raw.into_iter()
+        .map(|(term, index)| recovery::LogId { term: Term(term), index: LogIndex(index + 1) })
+        .collect()
+}
+
+fn term(position: Option<LogId>) -> u64 {
+    position.map_or(0, |position| position.leader_id.term.0)
+}
+
+fn config(stored: &StoredMembership) -> Config {
+    let membership: &Membership = stored.membership();
+    let voters: Vec<MemberId> = membership.voter_ids().collect();
+    let learners = membership.nodes().map(|(id, _)| *id).filter(|id| !voters.contains(id));
+    Config {
+        term: term(*stored.log_id()),
+        index: client_index(*stored.log_id()),
+        learners: learners.map(|id| id.to_string()).collect(),
+        voters: voters.iter().map(ToString::to_string).collect(),
+    }
+}

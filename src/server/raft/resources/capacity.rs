@@ -1,0 +1,293 @@
+//! Raises the NOSPACE alarm before this member runs out of disk space or memory, and when it exceeds its quota.
+//!
+//! Every member checks itself, because a follower must store what other members accept. The alarm stops puts in the
+//! whole cluster, while deletes, compaction and defragmentation use the reserve that is left.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_state::apply::{Command, Rejection};
+use kvorum_storage::Ballast;
+use kvorum_storage::fs::Space;
+use kvorum_storage::segments::Segments;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::error::Error;
+use crate::shared::Shared;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The resources of a member.
+#[derive(Clone, Debug, Default)]
+pub struct Resources {
+    /// The memory limit of the process.
+    pub memory_bytes: Option<u64>,
+    /// The space quota. Space is reclaimed sooner when the database size approaches it.
+    pub quota_bytes: Option<u64>,
+    /// One for each volume.
+    pub ballasts: Vec<Ballast>,
+}
+
+#[derive(Default)]
+pub(crate) struct Capacity {
+    pub resources: Resources,
+    due: Notify,
+    /// The next check is due after this many bytes of entries.
+    bytes_until_check: AtomicI64,
+    is_exhausted: AtomicBool,
+    is_space_low: AtomicBool,
+}
+
+impl Capacity {
+    pub(crate) fn new(resources: Resources) -> Self {
+        Self { resources, ..Self::default() }
+    }
+
+    pub(crate) fn count_applied(&self, bytes: u64) {
+        let bytes = bytes.cast_signed();
+        if (1..=bytes).contains(&self.bytes_until_check.fetch_sub(bytes, Ordering::Relaxed)) {
+            self.due.notify_one();
+        }
+    }
+
+    pub(crate) fn is_space_low(&self) -> bool {
+        self.is_space_low.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Volume {
+    name: &'static str,
+    free: u64,
+    reserve: u64,
+}
+
+impl Volume {
+    /// The reserve includes an eighth of the WAL's budget for the puts that are committed before the alarm.
+    fn new(name: &'static str, space: Space, working_bytes: Option<u64>, wal_budget: u64) -> Self {
+        let in_flight = wal_budget.min(space.total / 2) / 8;
+        let reserve = working_bytes.map_or(0, |bytes| bytes + Segments::wal_margin(space) + in_flight);
+        // Some file systems report no size.
+        Self { name, free: if space.total == 0 { u64::MAX } else { space.free }, reserve }
+    }
+
+    fn slack(&self) -> u64 {
+        self.free.saturating_sub(self.reserve)
+    }
+}
+
+/// The memory that grows with the data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IndexMemory {
+    pub bytes: u64,
+    /// The part of the memory limit that is not set aside for buffers.
+    pub available: u64,
+    alarm_bytes: u64,
+}
+
+impl IndexMemory {
+    /// Installing a snapshot holds two indexes. If the values are in memory too, there is no allowance for that,
+    /// because an upgrade from 0.1 would then stop the writes of a cluster that fits its limit.
+    fn new(bytes: u64, limit: u64, uses_segments: bool) -> Self {
+        let available = limit - (limit / 2).min(limit / 4 + (256 << 20));
+        Self { bytes, available, alarm_bytes: if uses_segments { available / 2 } else { available } }
+    }
+
+    pub(crate) fn measure(shared: &Shared) -> Self {
+        let (store, uses_segments) = (shared.state.store(), shared.engine.uses_segments());
+        let lease_bytes = shared.state.leases().memory_bytes();
+        // Values that are about to be flushed count as buffers.
+        let is_flushing = uses_segments && !shared.maintenance.is_disk_full();
+        let bytes = store.index_bytes() + lease_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
+        Self::new(bytes, shared.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments)
+    }
+
+    fn slack(&self) -> u64 {
+        self.alarm_bytes.saturating_sub(self.bytes)
+    }
+}
+
+enum Shortage {
+    Disk(Volume),
+    Memory(IndexMemory),
+}
+
+impl Shortage {
+    fn to_error(&self) -> Error {
+        match self {
+            Shortage::Disk(_) => Rejection::NoSpace.into(),
+            Shortage::Memory(index) => {
+                Error::MemoryExceeded { used: index.bytes, allowed: index.alarm_bytes }
+            }
+        }
+    }
+
+    fn log(&self) {
+        match self {
+            Shortage::Disk(volume) => tracing::warn!(
+                volume = volume.name,
+                free_bytes = volume.free,
+                reserve_bytes = volume.reserve,
+                "disk space is low; raising alarm"
+            ),
+            Shortage::Memory(_) => tracing::warn!(error = %self.to_error(), "memory is low; raising alarm"),
+        }
+    }
+}
+
+/// Checks the member's resources until it stops.
+pub(crate) async fn monitor(shared: Arc<Shared>) {
+    let mut size = shared.state.store().size_in_use_in_bytes();
+    loop {
+        let before = std::mem::replace(&mut size, shared.state.store().size_in_use_in_bytes());
+        // As in etcd, a disarmed alarm returns only with the next write.
+        let quota = if size > before { check_quota(&shared).await } else { Ok(()) };
+        if let Err(error) = check(&shared).await.and(quota) {
+            tracing::warn!(%error, "failed to raise the NOSPACE alarm");
+        }
+        let _ = timeout(CHECK_INTERVAL, shared.capacity.due.notified()).await;
+    }
+}
+
+/// Raises the alarm if writes through other members, whose quotas may be larger, have exceeded this member's.
+async fn check_quota(shared: &Shared) -> Result<(), Error> {
+    let Some(quota) = shared.capacity.resources.quota_bytes else { return Ok(()) };
+    let alarm = Alarm { member: shared.me, kind: AlarmKind::NoSpace };
+    let excess_size = || {
+        let is_raised = shared.state.alarms().contains(&alarm);
+        Some(shared.state.store().size_in_use_in_bytes()).filter(|size| *size > quota && !is_raised)
+    };
+    if excess_size().is_none() {
+        return Ok(());
+    }
+    // A member that is catching up may be replaying data that was compacted later.
+    shared.reads.wait().await?;
+    let Some(size) = excess_size() else { return Ok(()) };
+    tracing::warn!("quota-size-bytes" = quota, "size-bytes" = size, "space quota exceeded; raising alarm");
+    shared.propose(Command::RaiseAlarm(alarm), usize::MAX).await.map(drop)
+}
+
+/// Refuses a put before it is proposed. A put that is refused only when it is applied still fills the WAL.
+pub(crate) async fn admit_put(shared: &Arc<Shared>) -> Result<(), Error> {
+    let has_alarm = || shared.state.alarms().iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
+    if !shared.capacity.is_exhausted.load(Ordering::Relaxed) && !has_alarm() {
+        return Ok(());
+    }
+    Box::pin(async {
+        // The alarm may just have been disarmed through another member.
+        shared.reads.wait().await?;
+        match check(shared).await? {
+            Some(shortage) => Err(shortage.to_error()),
+            None if has_alarm() => Err(Rejection::NoSpace.into()),
+            None => Ok(()),
+        }
+    })
+    .await
+}
+
+/// Raises the alarm if a resource is exhausted.
+async fn check(shared: &Arc<Shared>) -> Result<Option<Shortage>, Error> {
+    let alarm = Alarm { member: shared.me, kind: AlarmKind::NoSpace };
+    // Read first, so that a measurement from before a disarm cannot raise the alarm again.
+    let is_raised = shared.state.alarms().contains(&alarm);
+    let measured = Arc::clone(shared);
+    let shortage = shared.host.spawn_blocking(move || find_shortage(&measured)).await;
+    let shortage = shortage.map_err(|_| Error::Stopped)?;
+    let was_exhausted = shared.capacity.is_exhausted.swap(shortage.is_some(), Ordering::Relaxed);
+    if let Some(shortage) = &shortage {
+        if !was_exhausted || !is_raised {
+            shortage.log();
+        }
+        if !is_raised {
+            shared.propose(Command::RaiseAlarm(alarm), usize::MAX).await?;
+        }
+    }
+    Ok(shortage)
+}
+
+fn find_shortage(shared: &Shared) -> Option<Shortage> {
+    let volume = manage_space(shared)
+        .inspect_err(|error| tracing::warn!(%error, "cannot check the free disk space"))
+        .ok();
+    let (index, metrics) = (IndexMemory::measure(shared), &shared.metrics.capacity);
+    metrics.index_bytes.set(gauge(index.bytes));
+    if let Some(limit) = shared.capacity.resources.memory_bytes {
+        metrics.memory_limit_bytes.set(gauge(limit));
+        metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
+    }
+    // An entry is written twice, and a transaction of tiny puts adds many times its size to the index.
+    let safe_bytes = volume.map_or(u64::MAX, |volume| volume.slack() / 4).min(index.slack() / 32);
+    shared.capacity.bytes_until_check.store(gauge(safe_bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
+    let full = volume.filter(|volume| volume.slack() == 0 || shared.maintenance.is_disk_full());
+    full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index)))
+}
+
+/// Frees expendable files if space is low, and otherwise restores the ballast. Returns the fullest volume.
+fn manage_space(shared: &Shared) -> io::Result<Volume> {
+    let (volume, margin) = (measure_volumes(shared)?, shared.wal.budget_bytes() / 4);
+    let Resources { quota_bytes, ballasts, .. } = &shared.capacity.resources;
+    let is_low = volume.slack() < margin;
+    let is_near_quota = quota_bytes.is_some_and(|quota| shared.state.store().size_in_bytes() > quota / 8 * 7);
+    shared.capacity.is_space_low.store(is_low || is_near_quota, Ordering::Relaxed);
+    if is_low {
+        shared.engine.drop_older_checkpoints()?;
+        if shared.wal.last_beyond(u64::MAX, margin).is_some() {
+            shared.checkpoint_due.notify_one();
+            shared.retention.grown.notify_one();
+        }
+        return measure_volumes(shared);
+    }
+    // Kvorum 0.1 would never release a ballast file after a rollback.
+    if shared.engine.uses_segments()
+        && !shared.maintenance.is_disk_full()
+        && let Err(error) = ballasts.iter().try_for_each(|ballast| ballast.restore(volume.reserve + margin))
+    {
+        tracing::debug!(%error, "cannot allocate the ballast file");
+    }
+    Ok(volume)
+}
+
+fn measure_volumes(shared: &Shared) -> io::Result<Volume> {
+    let Shared { engine, wal, metrics, .. } = shared;
+    let before = engine.working_bytes();
+    let spaces = (engine.segments().space()?, wal.space()?);
+    // A concurrent write must not count both as used and as still needed.
+    let working_bytes = before.min(engine.working_bytes());
+    let data = Volume::new("data", spaces.0, working_bytes, wal.budget_bytes());
+    let wal = Volume::new("wal", spaces.1, working_bytes.and(Some(0)), wal.budget_bytes());
+    for volume in [data, wal] {
+        metrics.capacity.disk_free_bytes.with_label_values(&[volume.name]).set(gauge(volume.free));
+        metrics.capacity.disk_reserve_bytes.with_label_values(&[volume.name]).set(gauge(volume.reserve));
+    }
+    Ok(std::cmp::min_by_key(data, wal, Volume::slack))
+}
+
+fn gauge(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_index_limit_follows_the_sizing_table() {
+        for (limit, index) in [(128, 32), (256, 64), (1024, 256), (4096, 1408)] {
+            assert_eq!(IndexMemory::new(0, limit << 20, true).slack(), index << 20);
+            assert_eq!(IndexMemory::new(0, limit << 20, false).slack(), index << 21);
+        }
+    }
+
+    #[test]
+    fn a_volume_is_full_at_its_reserve_unless_it_reports_no_size() {
+        let slack =
+            |total, free| Volume::new("data", Space { total, free }, Some(64 << 20), 512 << 20).slack();
+        assert_eq!(slack(5 << 30, 193 << 20), 1 << 20);
+        assert_eq!(slack(5 << 30, 1 << 20), 0);
+        assert!(slack(0, 0) > 1 << 40);
+    }
+}

@@ -1,0 +1,53 @@
+//! Names to addresses, anew at every dial: the addresses of Pods change while their names stay.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use kvorum_core::flags::HostUrl;
+
+type Resolve = dyn Fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> + Send + Sync;
+
+/// How names of members become addresses. IP literals never get here.
+#[derive(Clone)]
+pub struct Names(Arc<Resolve>);
+
+impl Names {
+    /// By asking name servers, or by a table. An error of the kind `NotFound` says that there is no such name; any other,
+    /// that nobody knows.
+    pub fn by<F>(resolve: impl Fn(String) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,
+    {
+        Self(Arc::new(move |name| Box::pin(resolve(name))))
+    }
+
+    /// Returns the addresses of an `http` or `https` URL, in the order to try them.
+    pub(crate) async fn addresses(&self, url: &HostUrl, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
+        let name = url.host();
+        let timed_out = |_| {
+            io::Error::new(io::ErrorKind::TimedOut, format!("DNS lookup of {name} took over {timeout:?}"))
+        };
+        let ips = match url.ip() {
+            Some(ip) => vec![ip],
+            None => tokio::time::timeout(timeout, (self.0)(name.to_owned())).await.map_err(timed_out)??,
+        };
+        Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, url.port())).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_names_are_resolved() {
+        let names = Names::by(|_| async { Ok(vec![IpAddr::from([10, 0, 0, 9])]) });
+        for (url, address) in [("http://[::1]:2380", "[::1]:2380"), ("https://m1:2380", "10.0.0.9:2380")] {
+            let found = names.addresses(&HostUrl::parse(url).unwrap(), Duration::from_secs(9)).await.unwrap();
+            assert_eq!(found, [address.parse().unwrap()]);
+        }
+    }
+}
