@@ -123,7 +123,7 @@ $(addprefix long-,$(EXPLORE_PARTS)): long-explore-%:
 test-differential: tools ## compare Kvorum with etcd 3.7.3 on random requests from a new seed
 	KVORUM_SEED=new KVORUM_DIFFERENTIAL_SECONDS=300 cargo test $(BUILD) --test differential
 
-conformance: ## run etcd's own test suites, or some tests with TESTS="name ..."; SERVER=path, JOBS=n
+conformance: ## run etcd's and Kubernetes' test suites, or some with TESTS="name ..."; SERVER=path, JOBS=n
 	tests/tools/install.sh conformance
 	$(if $(SERVER),,$(PROGRAMS))
 	tests/conformance/run.sh $(if $(JOBS),-j $(JOBS)) -o $(CARGO_TARGET_DIR)/conformance \

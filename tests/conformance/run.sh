@@ -1,22 +1,25 @@
 #!/usr/bin/env bash
-# Runs etcd's tests/common and tests/e2e suites against a server, with etcd's own etcdctl and etcdutl.
+# Runs etcd's and Kubernetes' test suites against a server, with etcd's own etcdctl and etcdutl.
 #
 #   run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] SERVER [TEST...]
 #
 #   SERVER  path of kvorum, or of etcd to check the harness
-#   TEST    a suite (common, e2e), a test (TestKVPut), a pattern ('TestCurlV3Lease*') or a subtest (TestKVPut/NoTLS).
-#           The default is all of tests.txt, which lists the tests that etcd 3.7.3 passes.
+#   TEST    a suite (common, e2e, integration, kubernetes, robustness), a test (TestKVPut, etcd3.TestCreate,
+#           EtcdPut-Kill-3), a pattern ('TestCurlV3Lease*') or a subtest (TestKVPut/NoTLS). A prefix such as e2e/
+#           limits it to one suite. The default is all of tests.txt, which lists the tests that etcd 3.7.3 passes.
 #   -j      number of tests to run at a time (default: twice the number of CPUs)
 #   -t      timeout of each test (default: 600, or 30 for a known failure)
 #   -o      directory for the logs, one per test (default: target/conformance)
 #
 # The suites have tight deadlines, so lower -j on a busy machine.
-# The exit status is 1 if a test fails that is not in known-failures.txt.
+# The exit status is 1 if a test fails that is not in known-failures.txt (FAILED), or if the harness could not
+# reach a verdict on a robustness round (HARNESS). Unless it panics, a failed round saves its history beside its log.
 # Needs root or unprivileged user namespaces.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 tools=${KVORUM_TOOLS_BIN:-${KVORUM_TOOLS:-$HOME/.cache/kvorum-tools}/bin}
+suites=(common e2e integration kubernetes robustness)
 usage="usage: run.sh [-j JOBS] [-t SECONDS] [-o DIRECTORY] SERVER [TEST...]"
 
 main() {
@@ -33,9 +36,11 @@ main() {
   shift $((OPTIND - 1))
   [[ $# -gt 0 ]] || fail "$usage"
   [[ -f $1 && -x $1 ]] || fail "server '$1' is not an executable file"
-  [[ -d $tools/etcd-tests ]] || fail "the suites are not built: run tests/tools/install.sh conformance"
   "$here/../tools/isolate.sh" true || fail "cannot create namespaces: run as root or enable user namespaces"
   selected=$(select_tests "${@:2}" | sort -u)
+  for test in $selected; do
+    [[ -x $(program_of "$test") ]] || fail "$test is not built: run tests/tools/install.sh conformance"
+  done
   prepare "$1"
 
   for test in $selected; do
@@ -50,15 +55,20 @@ main() {
   summarize "$selected"
 }
 
-# Prints SUITE/TEST[/SUBTEST] for each test that an argument matches.
+# Prints SUITE/[PACKAGE.]TEST[/SUBTEST] for each test that an argument matches.
 select_tests() {
-  local argument pattern test matched
+  local argument suite pattern test name matched
   for argument in "${@:-*}"; do
-    argument=${argument#common/} argument=${argument#e2e/}
-    pattern=${argument%%/*} matched=""
+    suite='*' matched=""
+    if [[ " ${suites[*]} " == *" ${argument%%/*} "* ]]; then
+      [[ $argument == */* ]] || argument+='/*'
+      suite=${argument%%/*} argument=${argument#*/}
+    fi
+    pattern=${argument%%/*}
     while read -r test; do
-      # shellcheck disable=SC2053  # the pattern is a glob
-      [[ ${test%/*} == "$pattern" || ${test#*/} == $pattern ]] || continue
+      name=${test#*/}
+      # shellcheck disable=SC2053  # the patterns are globs
+      [[ ${test%/*} == $suite && ($name == $pattern || ${name#*.} == $pattern) ]] || continue
       echo "$test${argument#"$pattern"}"
       matched=yes
     done <"$here/tests.txt"
@@ -81,18 +91,38 @@ prepare() {
 
 # A test that skips itself counts as failed.
 run_test() {
-  local test=$1 result=passed suite=${1%%/*} name=${1#*/} started=$SECONDS directory
+  local test=$1 result=passed suite=${1%%/*} name=${1#*/} started=$SECONDS log program directory
   local failure=FAILED seconds=${timeout:-600}
   if is_known_failure "$suite/${name%%/*}"; then failure=known seconds=${timeout:-30}; fi
-  directory=$(mktemp -d "$work/XXX")
-  env -C "$directory" TMPDIR="$directory" EXPECT_DEBUG=1 "$here/../tools/isolate.sh" \
-    "$tools/etcd-tests/$suite/test" -bin-dir "$work/bin" -test.v -test.timeout "${seconds}s" \
-    -test.run "^${name//\//\$/^}\$" &>"$(log_of "$test")" &
+  log=$(log_of "$test") program=$(program_of "$test") directory=$(mktemp -d "$work/XXX")
+  # A tmpfs keeps a busy disk from causing elections and timeouts.
+  local start_in=$directory isolation=(--tmpfs "$directory") flags=(-bin-dir "$work/bin")
+  case $suite in
+    common | e2e) isolation=() ;;
+    integration | kubernetes) name=${name#*.} start_in=$(realpath "${program%/*}") flags=() ;;
+    robustness) name=TestRound/$name ;;
+  esac
+  env -C "$start_in" TMPDIR="$directory" EXPECT_DEBUG=1 KVORUM_TEST_SERVER="$work/bin/etcd" RESULTS_DIR="$logs" \
+    "$here/../tools/isolate.sh" "${isolation[@]}" "$program" "${flags[@]}" \
+    -test.v -test.timeout "${seconds}s" -test.run "^${name//\//\$/^}\$" &>"$log" &
   # The exit status is ignored: a test that does not wait for its server can trip the suite's goroutine leak check.
   wait $! || true
-  grep -qF -- "--- PASS: $name (" "$(log_of "$test")" || result=$failure
+  if ! grep -qF -- "--- PASS: $name (" "$log"; then
+    result=$failure
+    if grep -qF ': harness error: ' "$log"; then result=HARNESS; fi
+  fi
   rm -rf "$directory"
   printf '%-7s %s (%d s)\n' "$result" "$test" $((SECONDS - started)) | tee -a "$work/results"
+}
+
+program_of() {
+  local suite=${1%%/*} name=${1#*/}
+  case $suite in
+    common | e2e) echo "$tools/etcd-tests/$suite/test" ;;
+    integration) echo "$tools/etcd-integration/${name%%.*}/test" ;;
+    kubernetes) echo "$tools/kubernetes-tests/${name%%.*}/test" ;;
+    robustness) echo "$tools/etcd-robustness/test" ;;
+  esac
 }
 
 summarize() {
@@ -106,12 +136,13 @@ summarize() {
     case $result in
       passed) if is_known_failure "$test"; then echo "$test passed, but is in known-failures.txt"; fi ;;
       known) ;;
+      HARNESS) echo "$test has no verdict, because the harness failed: see $(log_of "$test")"; status=1 ;;
       *) echo "$test FAILED: see $(log_of "$test")"; status=1 ;;
     esac
   done
-  for suite in common e2e; do
+  for suite in "${suites[@]}"; do
     [[ -n ${counts[$suite]:-} ]] || continue
-    printf 'tests/%s: %d of %d passed, %d known failures\n' "$suite" \
+    printf '%s: %d of %d passed, %d known failures\n' "$suite" \
       "${counts[$suite/passed]:-0}" "${counts[$suite]}" "${counts[$suite/known]:-0}"
   done
   return "$status"
@@ -119,7 +150,7 @@ summarize() {
 
 # These tests measure latency or keep the CPUs busy, so they run alone.
 needs_idle_machine() {
-  [[ $1 =~ TestWatchDelay|TestGracefulShutdown|TestCtlV3Auth|BelowLimit_Large|TinySnapshotCatchup ]]
+  [[ $1 =~ ^robustness/|TestWatchDelay|TestGracefulShutdown|TestCtlV3Auth|BelowLimit_Large|TinySnapshotCatchup ]]
 }
 
 is_known_failure() { grep -qxF "$1" "$here/known-failures.txt"; }

@@ -14,7 +14,7 @@
 #   install.sh lint         shellcheck and cargo-deny
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
-#   install.sh conformance  etcd 3.7 and its test suites
+#   install.sh conformance  etcd 3.7, its test suites and Kubernetes' storage tests
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh benchmark    etcd's benchmark tool
 #   install.sh cert-manager cert-manager's controllers and CRDs
@@ -58,7 +58,10 @@ main() {
     push) need_programs skopeo; install_parts addons ;;
     dist) need_programs skopeo jq ip:iproute2; install_parts addons registry ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
-    conformance) need_programs curl ip:iproute2; install_parts etcd etcd-tests ;;
+    conformance)
+      need_programs curl ip:iproute2
+      install_parts etcd etcd-tests etcd-integration etcd-robustness kubernetes-tests
+      ;;
     examples)
       need_programs curl jq ip:iproute2 pip3:python3-pip javac:default-jdk-headless mvn:maven
       install_parts python java
@@ -91,7 +94,7 @@ install_optional() {
 # The folder of a part is named after a hash of what the part is made from.
 folder_of() {
   local hash
-  hash=$(cd "$here/$1" && cat -- * | sha256sum | cut -c1-12)
+  hash=$(cd "$here/$1" && find -L . -type f -print0 | sort -z | xargs -0 cat | sha256sum | cut -c1-12)
   echo "$cache/$1-$hash"
 }
 

@@ -1,13 +1,15 @@
 // etcd's own test suites, for `make conformance`. Keep the versions equal to those in ../etcd.
+// ../etcd-integration and ../etcd-robustness link to this file.
 // `go mod tidy` would empty this file. To update it, run:
 //
-//	go get -t -tags e2e go.etcd.io/etcd/tests/v3/{common,e2e}@VERSION
+//	go get -t -tags e2e go.etcd.io/etcd/tests/v3/{common,e2e,robustness/validate}@VERSION
 module kvorum.dev/tests/tools/etcd-tests
 
 go 1.26.0
 
 require (
 	github.com/VividCortex/ewma v1.2.0 // indirect
+	github.com/anishathalye/porcupine v1.1.0 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/bgentry/speakeasy v0.2.0 // indirect
 	github.com/cenkalti/backoff/v5 v5.0.3 // indirect

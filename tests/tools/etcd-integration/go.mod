@@ -1,0 +1,1 @@
+../etcd-tests/go.mod
