@@ -18,7 +18,7 @@ use super::proposals::Proposals;
 use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
-use crate::mvcc::{Event, IsAwaited, SOON_DONE_KEYS, WriteTxn};
+use crate::mvcc::{Event, IsAwaited, LeaseChange, SOON_DONE_KEYS, WriteTxn};
 use crate::standby::{self, Phase, Refusal, Step};
 
 /// A command is long if it copies more users and roles than this, or checks more lease keys.
@@ -28,7 +28,8 @@ const MAX_INLINE_AUTH_STEPS: usize = 1000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub outcome: Result<Outcome, Rejection>,
-    /// What changed in the key space, in order. Only a standby's replay has events before `revision`.
+    /// What changed in the key space, in order. Only a standby's replay has events before `revision`. It is
+    /// empty if the store limits events and the write exceeds that limit.
     pub events: Vec<Event>,
     /// The store's revision now.
     pub revision: Revision,
@@ -322,7 +323,7 @@ impl Applier {
     fn revoke(&self, id: LeaseId) -> Result<Done, Rejection> {
         let lease = self.state.leases_mut().remove(id).ok_or(Rejection::LeaseNotFound)?;
         self.write(|txn| {
-            txn.delete_keys(lease.keys().iter());
+            txn.delete_keys(lease.into_keys());
             Ok(Outcome::LeaseRevoked { id, revision: txn.revision() })
         })
     }
@@ -332,15 +333,16 @@ impl Applier {
         &self,
         change: impl FnOnce(&mut WriteTxn<'_>) -> Result<Outcome, Rejection>,
     ) -> Result<Done, Rejection> {
-        let mut txn = self.state.store().write();
+        let move_keys = |changes: Vec<LeaseChange>| {
+            for change in changes {
+                let mut leases = self.state.leases_mut();
+                leases.detach(change.from, &change.key);
+                leases.attach(change.to, &change.key);
+            }
+        };
+        let mut txn = self.state.store().write().on_lease_changes(&move_keys);
         let outcome = change(&mut txn)?;
-        let changes = txn.take_lease_changes();
         let (revision, events) = txn.commit();
-        for change in changes {
-            let mut leases = self.state.leases_mut();
-            leases.detach(change.from, &change.key);
-            leases.attach(change.to, &change.key);
-        }
         Ok(Done { outcome, revision, events })
     }
 

@@ -14,6 +14,10 @@ use super::{AuthCommand, AuthError, AuthImage, Login, Mode, ROOT, ensure};
 use crate::mvcc::KeyRange;
 
 const FIRST_REVISION: u64 = 1;
+/// Estimated memory of a user, a role, a grant or a permission, beside its text.
+const ITEM_BYTES: usize = 128;
+/// A checkpoint or a snapshot copies the text twice.
+const TEXT_COPIES: usize = 3;
 
 /// One version of the users and roles. A change makes a new version that shares the unchanged entries.
 #[derive(Clone, Debug)]
@@ -23,6 +27,7 @@ pub struct AuthStore {
     users: BTreeMap<Bytes, Arc<User>>,
     /// The permissions of each role, sorted by key.
     roles: BTreeMap<Bytes, Arc<Vec<Permission>>>,
+    memory_bytes: OnceLock<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +85,7 @@ impl AuthStore {
             revision: image.revision.max(FIRST_REVISION),
             users: users.collect(),
             roles: roles.collect(),
+            memory_bytes: OnceLock::new(),
         }
     }
 
@@ -142,6 +148,21 @@ impl AuthStore {
         Ok(&user.record.password)
     }
 
+    /// Estimates the memory that the users and roles take.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> usize {
+        *self.memory_bytes.get_or_init(|| {
+            let users = self.users.values().flat_map(|user| {
+                let authpb::User { name, password, roles, .. } = &user.record;
+                roles.iter().map(String::len).chain([name.len() + password.len()])
+            });
+            let roles = self.roles.iter().flat_map(|(name, permissions)| {
+                permissions.iter().map(|range| range.key.len() + range.range_end.len()).chain([name.len()])
+            });
+            users.chain(roles).map(|text_bytes| ITEM_BYTES + TEXT_COPIES * text_bytes).sum()
+        })
+    }
+
     pub(crate) fn entry_count(&self) -> usize {
         self.users.len() + self.roles.len()
     }
@@ -199,6 +220,7 @@ impl AuthStore {
     ) -> Result<Arc<AuthStore>, AuthError> {
         let mut store = AuthStore { revision: self.revision.saturating_add(1), ..self.clone() };
         change(&mut store)?;
+        store.memory_bytes.take();
         Ok(Arc::new(store))
     }
 

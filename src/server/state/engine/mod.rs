@@ -18,7 +18,6 @@ mod verify;
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_storage::checkpoint::{CheckpointFile, Position};
@@ -35,7 +34,6 @@ pub struct Engine {
     checkpoints: Checkpoints,
     segments: Arc<Segments>,
     state: State,
-    uses_segments: AtomicBool,
     /// Held while a checkpoint is written.
     saving: Mutex<()>,
     latest: Mutex<Option<Arc<Saved>>>,
@@ -93,14 +91,10 @@ impl Engine {
         segments.mark_faults();
         let state = applier.state();
         state.store().attach(&segments);
-        Ok(Self {
-            checkpoints,
-            segments,
-            state,
-            uses_segments: uses_segments.into(),
-            saving: Mutex::new(()),
-            latest: latest.into(),
-        })
+        if uses_segments {
+            state.store().start_using_segments();
+        }
+        Ok(Self { checkpoints, segments, state, saving: Mutex::new(()), latest: latest.into() })
     }
 
     /// Returns the newest checkpoint. Does not block.
@@ -114,7 +108,7 @@ impl Engine {
 
     /// Returns whether values go to segments. Does not block.
     pub fn uses_segments(&self) -> bool {
-        self.uses_segments.load(Ordering::Acquire)
+        self.state.store().uses_segments()
     }
 
     /// Starts to use segments if the feature level allows it.
@@ -133,7 +127,7 @@ impl Engine {
             self.checkpoints.drop_older()?;
             self.segments.check_space(bytes)?;
         }
-        self.uses_segments.store(true, Ordering::Release);
+        self.state.store().start_using_segments();
         Ok(())
     }
 
@@ -211,7 +205,9 @@ impl Engine {
         mut received: Received,
         applier: &mut Applier,
     ) -> io::Result<()> {
-        self.uses_segments.fetch_or(received.feature_level() > FeatureLevel::BASE, Ordering::Release);
+        if received.feature_level() > FeatureLevel::BASE {
+            self.state.store().start_using_segments();
+        }
         self.save(position, &received.meta, received.restored.checkpoint())?;
         applier.install(received.restored);
         self.state.store().write_chunks(&self.segments, 0)

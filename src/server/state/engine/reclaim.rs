@@ -5,24 +5,36 @@
 //! 3. The next call deletes it.
 //!
 //! This needs at most one segment of free space.
+//!
+//! The head of a compacted record also stays in memory until its chunk is rewritten and a checkpoint has been saved.
+//! Chunks with many such heads are therefore rewritten even if their segment is not sparse.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use kvorum_core::feature::FeatureLevel;
 
 use super::Engine;
+use crate::mvcc::{ChunkUsage, SegmentUsage};
 
 /// Each restart and each defragmentation seals a segment early, and each segment holds a file descriptor. Small
 /// segments are merged if there are more than this.
 const SMALL_SEGMENTS_MAX: usize = 16;
+/// Less memory than this, or than a sixteenth of the index, is not worth a rewrite or a checkpoint.
+const WASTED_HEAD_BYTES_MIN: u64 = if cfg!(test) { 300 } else { 1 << 20 };
+/// The heads that one step rewrites are in memory twice until the next checkpoint.
+const STEP_HEAD_BYTES_MAX: u64 = 4 << 20;
 
 /// Which segments to reclaim.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaim {
     /// Sealed segments that are at least half garbage.
     Sparse,
     /// Segments that are at least one eighth garbage, for when space is low.
     Eager,
+    /// Like `Eager`, and also chunks whose heads are one eighth garbage, for when memory is low.
+    #[doc(hidden)]
+    Memory,
     /// Segments below this ID that have any garbage.
     AllBelow(u64),
 }
@@ -43,19 +55,24 @@ impl Engine {
             return Ok(false);
         }
         let mut below = match scope {
-            Reclaim::Sparse | Reclaim::Eager => self.segments.sealed_below(),
+            Reclaim::Sparse | Reclaim::Eager | Reclaim::Memory => self.segments.sealed_below(),
             Reclaim::AllBelow(id) => id,
         };
         let mut usage = self.state.store().segment_usage();
         let is_active_sparse =
             usage.get(&below).is_some_and(|active| 2 * active.live_bytes <= active.file_bytes);
-        if matches!(scope, Reclaim::Eager) && is_active_sparse {
+        if matches!(scope, Reclaim::Eager | Reclaim::Memory) && is_active_sparse {
             self.segments.seal()?;
             below += 1;
             usage = self.state.store().segment_usage();
         }
+        let store = self.state.store();
+        let wasted_min = WASTED_HEAD_BYTES_MIN.max(store.index_bytes() / 16);
         let checkpoint_holds_garbage = self.latest().is_some_and(|latest| match &latest.state {
-            Some(state) => state.space.segment_ids().range(..below).any(|id| !usage.contains_key(id)),
+            Some(state) => {
+                store.head_bytes_only_in(&state.space) >= wasted_min
+                    || state.space.segment_ids().range(..below).any(|id| !usage.contains_key(id))
+            }
             None => true,
         });
         if checkpoint_holds_garbage {
@@ -68,12 +85,21 @@ impl Engine {
         let candidates = sealed.filter(|usage| match scope {
             _ if must_merge && usage.file_bytes < small_bytes => true,
             Reclaim::Sparse => 2 * usage.live_bytes <= usage.file_bytes,
-            Reclaim::Eager => 8 * usage.live_bytes <= 7 * usage.file_bytes,
+            Reclaim::Eager | Reclaim::Memory => 8 * usage.live_bytes <= 7 * usage.file_bytes,
             Reclaim::AllBelow(_) => usage.live_bytes < usage.file_bytes,
         });
-        let Some(segment) = candidates.min_by_key(|usage| usage.live_bytes) else { return Ok(false) };
-        self.segments.check_append(segment.live_bytes)?;
-        self.state.store().rewrite_chunks(&segment.chunks, Some(&self.segments))?;
+        let chunks = match candidates.min_by_key(|usage| usage.live_bytes) {
+            Some(segment) => one_step(&segment.chunks, u64::MAX),
+            None if store.dead_index_bytes() >= wasted_min => {
+                one_step(&wasteful_chunks(&usage, scope), self.segments.segment_bytes())
+            }
+            None => Vec::new(),
+        };
+        if chunks.is_empty() {
+            return Ok(false);
+        }
+        self.segments.check_append(chunks.iter().map(|chunk| chunk.live_bytes).sum())?;
+        store.rewrite_chunks(&chunks, Some(&self.segments))?;
         Ok(true)
     }
 
@@ -102,4 +128,29 @@ impl Engine {
         let history = (store.import_session(), store.compacted_revision());
         (!store.is_compacting()).then(|| (history, saved, self.uses_segments(), self.segments.bytes()))
     }
+}
+
+/// Returns the chunks whose dead heads are worth a rewrite, the cheapest first.
+fn wasteful_chunks(usage: &BTreeMap<u64, SegmentUsage>, scope: Reclaim) -> Vec<ChunkUsage> {
+    let is_wasteful = |chunk: &ChunkUsage| match scope {
+        Reclaim::Sparse | Reclaim::Eager => 8 * chunk.dead_head_bytes > chunk.live_bytes,
+        Reclaim::Memory => 7 * chunk.dead_head_bytes > chunk.live_head_bytes,
+        Reclaim::AllBelow(_) => false,
+    };
+    let mut chunks: Vec<_> =
+        usage.values().flat_map(|usage| &usage.chunks).copied().filter(is_wasteful).collect();
+    chunks.sort_by_key(|chunk| chunk.live_bytes / chunk.dead_head_bytes);
+    chunks
+}
+
+/// Returns the first chunks, until they have `live_bytes_max` or too many heads.
+fn one_step(chunks: &[ChunkUsage], live_bytes_max: u64) -> Vec<ChunkUsage> {
+    let (mut live_bytes, mut head_bytes) = (0, 0);
+    let fits = |chunk: &ChunkUsage| {
+        let fits = live_bytes < live_bytes_max && head_bytes < STEP_HEAD_BYTES_MAX;
+        live_bytes += chunk.live_bytes;
+        head_bytes += chunk.live_head_bytes;
+        fits
+    };
+    chunks.iter().copied().take_while(fits).collect()
 }

@@ -14,11 +14,13 @@ use bytes::{Buf, BufMut, Bytes};
 use kvorum_core::types::{LeaseId, LogIndex, Term};
 
 use super::TTL_MAX;
+use crate::mvcc::TOMBSTONE_BYTES;
 
 /// Estimated memory of a lease, with its timer, its copy in a checkpoint and the first node of its key set.
 const LEASE_BYTES: usize = 640;
-/// Estimated memory of an attached key, beside the key itself.
-const KEY_BYTES: usize = 80;
+/// The memory that an attached key counts as, beside the key itself. It needs less, but its tombstone takes its place
+/// when the lease ends, and that cannot be refused.
+const KEY_BYTES: usize = TOMBSTONE_BYTES as usize;
 
 /// One lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +41,11 @@ impl Lease {
     /// Returns the attached keys without copying them.
     pub fn keys(&self) -> Arc<BTreeSet<Bytes>> {
         Arc::clone(&self.keys)
+    }
+
+    /// Returns the attached keys, and frees each one as the iterator advances.
+    pub(crate) fn into_keys(self) -> impl Iterator<Item = Bytes> {
+        Arc::unwrap_or_clone(self.keys).into_iter()
     }
 
     /// Returns whether the log has a renewal of this lease in `term`.

@@ -1,4 +1,4 @@
-//! Estimates the memory that a transaction's response needs, without reading a value.
+//! Estimates the memory that a write or a transaction's response needs, without reading a value.
 
 use std::ops::ControlFlow;
 
@@ -16,7 +16,45 @@ const PLANNED_KEY_BYTES: usize = 48;
 /// The memory for a key-value and its encoded revisions.
 const LOADED_KEY_BYTES: usize = 128;
 
+/// The memory that deleting a key adds to the index until the next compaction, beside a copy of the key.
+pub const TOMBSTONE_BYTES: u64 = 150;
+
+/// The keys that a write deletes, and the memory of their tombstones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Deletes {
+    pub keys: u64,
+    pub bytes: u64,
+}
+
+impl Deletes {
+    pub fn add(&mut self, key: &[u8]) {
+        self.keys += 1;
+        self.bytes += TOMBSTONE_BYTES + key.len() as u64;
+    }
+}
+
 impl Store {
+    /// Adds the keys that are in `ranges` now to `deletes`. Ranges that overlap count twice.
+    #[doc(hidden)]
+    pub fn estimate_deletes(&self, ranges: &[KeyRange], deletes: Deletes) -> Deletes {
+        self.at_one_revision(|view| of_deletes(view, ranges, deletes))
+    }
+
+    /// Like [`Store::estimate_deletes`], but returns `None` if that would take long.
+    #[doc(hidden)]
+    pub fn try_estimate_deletes(&self, ranges: &[KeyRange], deletes: Deletes) -> Option<Deletes> {
+        (ranges.len() <= 1)
+            .then(|| PinnedView::nonblocking(self).run(|view| of_deletes(view, ranges, deletes)))?
+    }
+
+    /// Returns the length of a key's current value, or 0 if it does not exist.
+    #[doc(hidden)]
+    pub fn value_len(&self, key: &[u8]) -> usize {
+        let space = self.read();
+        let head = space.find(key, space.revision).map(|place| space.log.record(place.location()));
+        head.map_or(0, |head| ValueRef::of(&head).range().len())
+    }
+
     /// Estimates the peak memory for building and encoding the response, if the transaction ran now and took its
     /// larger branch.
     #[doc(hidden)]
@@ -29,6 +67,16 @@ impl Store {
     pub fn try_estimate_response(&self, op: &TxnOp) -> Option<usize> {
         PinnedView::nonblocking(self).run(|view| of_txn(view, op, &mut Vec::new()))
     }
+}
+
+fn of_deletes(view: &mut impl View, ranges: &[KeyRange], mut deletes: Deletes) -> Deletes {
+    for range in ranges {
+        scan_sizes(view, range, view.revision(), |fields, _| {
+            deletes.add(fields.key);
+            ControlFlow::Continue(())
+        });
+    }
+    deletes
 }
 
 /// `puts` collects the earlier puts, because a range returns them too.

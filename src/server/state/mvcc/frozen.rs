@@ -30,6 +30,7 @@ pub(crate) struct Frozen {
     pub(crate) hashes: Vec<HashKv>,
     pub(crate) is_compaction_finished: bool,
     chunks: Vec<SharedChunk>,
+    replaced_head_bytes: u64,
 }
 
 impl Frozen {
@@ -86,6 +87,7 @@ impl Space {
             hashes: self.hashes.clone(),
             is_compaction_finished: self.trims.is_empty(),
             chunks: self.log.share(),
+            replaced_head_bytes: self.log.replaced_head_bytes(),
         }
     }
 }
@@ -93,5 +95,10 @@ impl Space {
 impl Store {
     pub(crate) fn freeze(&self) -> Frozen {
         self.alter(Space::freeze)
+    }
+
+    /// Returns an upper bound on the memory of the heads that `frozen` holds and the store has dropped since.
+    pub(crate) fn head_bytes_only_in(&self, frozen: &Frozen) -> u64 {
+        self.read().log.replaced_head_bytes().saturating_sub(frozen.replaced_head_bytes)
     }
 }

@@ -112,6 +112,14 @@ impl Histories {
         }
     }
 
+    fn remove(&mut self, number: usize) {
+        self.lists[number] = VecDeque::new();
+        self.free.push(number);
+        if self.free.len() == self.lists.len() {
+            *self = Self::default();
+        }
+    }
+
     fn newest(&self, slot: Slot) -> Place {
         match slot.unpack() {
             Unpacked::Only(place) => place,
@@ -137,6 +145,10 @@ impl KeyIndex {
     pub(super) fn memory_bytes(&self) -> u64 {
         let histories = (self.histories.lists.len() - self.histories.free.len()) as u64;
         20 * self.keys + 64 * histories + 48 * (self.versions - self.keys)
+    }
+
+    pub(super) fn superseded_count(&self) -> u64 {
+        self.versions - self.keys
     }
 
     fn keys<'a>(&'a self, log: &'a Log) -> KeysInLog<'a> {
@@ -222,8 +234,9 @@ impl KeyIndex {
                 }
                 if history.len() == 1 {
                     self.slots.set(position, Slot::only(history[0].place));
-                    self.histories.lists[number] = VecDeque::new();
-                    self.histories.free.push(number);
+                    self.histories.remove(number);
+                } else if history.capacity() > 4 * history.len() {
+                    history.shrink_to(2 * history.len());
                 }
             }
         }

@@ -70,7 +70,16 @@ struct Chunk {
     superseded: Vec<Superseded>,
     /// Sorted offsets of the dead records, shared with checkpoints.
     dead: Arc<Vec<u32>>,
-    dead_bytes: usize,
+    garbage: Garbage,
+}
+
+/// The size of a chunk's dead records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Garbage {
+    /// Heads and values.
+    pub(super) bytes: usize,
+    /// The heads alone, which are in memory.
+    pub(super) head_bytes: usize,
 }
 
 /// A chunk at one moment.
@@ -135,6 +144,9 @@ pub(super) struct Log {
     dead_bytes: u64,
     /// Of the sealed chunks.
     head_bytes: u64,
+    dead_head_bytes: u64,
+    /// The heads of all replaced blocks. An earlier checkpoint may still hold them in memory.
+    replaced_head_bytes: u64,
     /// The sealed chunks that are not on disk.
     unwritten: BTreeSet<u64>,
     unwritten_bytes: u64,
@@ -153,6 +165,14 @@ impl Log {
     /// Returns the memory that the heads and the chunk table take.
     pub(super) fn index_bytes(&self) -> u64 {
         self.head_bytes + (self.chunks.len() * (2 * size_of::<Chunk>() + size_of::<Block>())) as u64
+    }
+
+    pub(super) fn dead_head_bytes(&self) -> u64 {
+        self.dead_head_bytes
+    }
+
+    pub(super) fn replaced_head_bytes(&self) -> u64 {
+        self.replaced_head_bytes
     }
 
     pub(super) fn append(&mut self, draft: &Draft<'_>) -> Location {
@@ -196,7 +216,8 @@ impl Log {
     }
 
     fn add_chunk(&mut self, block: Option<Arc<Block>>, first: Revision, last: Revision) -> u64 {
-        let chunk = Chunk { block, first, last, superseded: Vec::new(), dead: Arc::default(), dead_bytes: 0 };
+        let (superseded, dead, garbage) = Default::default();
+        let chunk = Chunk { block, first, last, superseded, dead, garbage };
         self.chunks.insert(self.next_chunk, chunk);
         self.next_chunk += 1;
         self.next_chunk - 1
@@ -296,19 +317,21 @@ impl Log {
     /// Marks a record as dead.
     pub(super) fn bury(&mut self, at: Location) {
         let head = self.record(at);
-        let len = head.len + ValueRef::of(&head).range().len();
+        let (head_len, len) = (head.len, head.len + ValueRef::of(&head).range().len());
         let chunk = self.chunks.get_mut(&at.chunk()).expect("the record's chunk exists");
         let (dead, offset) = (Arc::make_mut(&mut chunk.dead), at.offset() as u32);
         dead.insert(dead.partition_point(|other| *other < offset), offset);
-        chunk.dead_bytes += len;
+        chunk.garbage.bytes += len;
+        chunk.garbage.head_bytes += head_len;
+        self.dead_head_bytes += head_len as u64;
         self.dead_bytes += len as u64;
     }
 
-    /// Returns the sealed chunks from `number` on, each with its dead bytes.
-    pub(super) fn sealed_from(&self, number: u64) -> impl Iterator<Item = (u64, &Block, usize)> {
+    /// Returns the sealed chunks from `number` on, each with its garbage.
+    pub(super) fn sealed_from(&self, number: u64) -> impl Iterator<Item = (u64, &Block, Garbage)> {
         self.chunks
             .range(number..)
-            .filter_map(|(number, chunk)| Some((*number, chunk.block.as_deref()?, chunk.dead_bytes)))
+            .filter_map(|(number, chunk)| Some((*number, chunk.block.as_deref()?, chunk.garbage)))
     }
 
     /// Returns a sealed chunk, if it still exists.
@@ -323,7 +346,9 @@ impl Log {
         let old = chunk.block.take().expect("the rewritten chunk is sealed");
         self.bytes = self.bytes - old.len() as u64 + block.len() as u64;
         self.head_bytes = self.head_bytes - old.heads.len() as u64 + block.heads.len() as u64;
-        self.dead_bytes -= chunk.dead_bytes as u64;
+        self.dead_bytes -= chunk.garbage.bytes as u64;
+        self.dead_head_bytes -= chunk.garbage.head_bytes as u64;
+        self.replaced_head_bytes += old.heads.len() as u64;
         if self.unwritten.remove(&number) {
             self.unwritten_bytes -= old.len() as u64;
         }
@@ -339,8 +364,8 @@ impl Log {
             Some(Superseded { offset: moved[at].1 as u32, by: entry.by })
         };
         let superseded = chunk.superseded.iter().filter_map(relocate).collect();
-        let block = Some(Arc::new(block));
-        self.chunks.insert(number, Chunk { block, superseded, dead: Arc::default(), dead_bytes: 0, ..chunk });
+        let (block, dead, garbage) = (Some(Arc::new(block)), Arc::default(), Garbage::default());
+        self.chunks.insert(number, Chunk { block, superseded, dead, garbage, ..chunk });
     }
 
     /// Seals the open chunk and returns all chunks.

@@ -11,6 +11,7 @@ mod view;
 mod range;
 mod txn;
 mod write_txn;
+mod recorder;
 mod effort;
 mod estimate;
 mod events;
@@ -33,6 +34,8 @@ mod revision;
 pub(crate) use effort::SOON_DONE_KEYS;
 #[doc(hidden)]
 pub use entry::Entry;
+#[doc(hidden)]
+pub use estimate::{Deletes, TOMBSTONE_BYTES};
 pub use events::History;
 pub(crate) use frozen::Frozen;
 #[doc(hidden)]
@@ -43,10 +46,11 @@ pub(crate) use manifest::Manifest;
 #[doc(hidden)]
 pub use range::PlannedRange;
 pub(crate) use rebuilt::Rebuilt;
+pub(crate) use rewrite::{ChunkUsage, SegmentUsage};
 pub(crate) use store::WriteError;
 pub use store::{Error, Store};
-pub(crate) use write_txn::WriteTxn;
 pub use write_txn::{IsAwaited, Leases};
+pub(crate) use write_txn::{LeaseChange, WriteTxn};
 
 pub use op::{
     Compare, CompareResult, CompareTarget, DeleteOp, DeleteResult, Event, EventKind, KeyRange, KeyValue, Op,

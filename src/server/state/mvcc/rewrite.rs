@@ -7,7 +7,7 @@ use std::io;
 use kvorum_storage::segments::Segments;
 
 use super::block::{Block, BlockBuilder, ValueRef};
-use super::log::{Location, SharedChunk};
+use super::log::{Garbage, Location, SharedChunk};
 use super::store::{Space, Store};
 
 /// Chunks that are examined under one hold of the lock.
@@ -18,7 +18,16 @@ const CHUNKS_PER_SLICE: usize = 1000;
 pub(crate) struct SegmentUsage {
     pub(crate) file_bytes: u64,
     pub(crate) live_bytes: u64,
-    pub(crate) chunks: Vec<u64>,
+    pub(crate) chunks: Vec<ChunkUsage>,
+}
+
+/// How much of a stored chunk the log still needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChunkUsage {
+    pub(crate) number: u64,
+    pub(crate) live_bytes: u64,
+    pub(crate) live_head_bytes: u64,
+    pub(crate) dead_head_bytes: u64,
 }
 
 impl Store {
@@ -36,22 +45,28 @@ impl Store {
     /// Returns the segments that hold chunks, by ID.
     pub(crate) fn segment_usage(&self) -> BTreeMap<u64, SegmentUsage> {
         let mut segments = BTreeMap::<u64, SegmentUsage>::new();
-        self.visit_chunks(|number, block, dead_bytes| {
+        self.visit_chunks(|number, block, garbage| {
             if let Some(extent) = block.extent() {
+                let chunk = ChunkUsage {
+                    number,
+                    live_bytes: extent.end() - extent.offset() - garbage.bytes as u64,
+                    live_head_bytes: (block.heads.len() - garbage.head_bytes) as u64,
+                    dead_head_bytes: garbage.head_bytes as u64,
+                };
                 let usage = segments.entry(extent.segment_id()).or_default();
                 usage.file_bytes = extent.segment_bytes();
-                usage.live_bytes += extent.end() - extent.offset() - dead_bytes as u64;
-                usage.chunks.push(number);
+                usage.live_bytes += chunk.live_bytes;
+                usage.chunks.push(chunk);
             }
         });
         segments
     }
 
-    fn visit_chunks(&self, mut visit: impl FnMut(u64, &Block, usize)) {
+    fn visit_chunks(&self, mut visit: impl FnMut(u64, &Block, Garbage)) {
         let mut next = Some(0);
         while let Some(from) = next.take() {
-            for (number, block, dead_bytes) in self.read().log.sealed_from(from).take(CHUNKS_PER_SLICE) {
-                visit(number, block, dead_bytes);
+            for (number, block, garbage) in self.read().log.sealed_from(from).take(CHUNKS_PER_SLICE) {
+                visit(number, block, garbage);
                 next = Some(number + 1);
             }
         }
@@ -60,26 +75,34 @@ impl Store {
     /// Drops all dead records that are only in memory.
     pub(crate) fn defragment_memory(&self) -> io::Result<()> {
         let mut chunks = Vec::new();
-        self.visit_chunks(|number, block, dead_bytes| {
-            if dead_bytes > 0 && block.extent().is_none() {
+        self.visit_chunks(|number, block, garbage| {
+            if garbage.bytes > 0 && block.extent().is_none() {
                 chunks.push(number);
             }
         });
-        self.rewrite_chunks(&chunks, None)
+        self.rewrite_numbers(chunks.into_iter(), None)
     }
 
     /// Copies the live records of these chunks to the active segment, or to memory.
-    pub(crate) fn rewrite_chunks(&self, chunks: &[u64], to: Option<&Segments>) -> io::Result<()> {
-        chunks.iter().try_for_each(|number| {
+    pub(crate) fn rewrite_chunks(&self, chunks: &[ChunkUsage], to: Option<&Segments>) -> io::Result<()> {
+        self.rewrite_numbers(chunks.iter().map(|chunk| chunk.number), to)
+    }
+
+    fn rewrite_numbers(
+        &self,
+        mut numbers: impl Iterator<Item = u64>,
+        to: Option<&Segments>,
+    ) -> io::Result<()> {
+        numbers.try_for_each(|number| {
             let _trimming = self.trimming();
-            self.rewrite(*number, to)
+            self.rewrite(number, to)
         })
     }
 
     /// Rewrites a chunk if that needs no disk: it is all dead, or half dead and in memory. The caller is trimming.
     pub(super) fn shrink_chunk(&self, number: u64) {
-        let is_sparse = self.read().log.sealed_from(number).next().is_some_and(|(_, block, dead_bytes)| {
-            dead_bytes == block.len() || (2 * dead_bytes >= block.len() && block.extent().is_none())
+        let is_sparse = self.read().log.sealed_from(number).next().is_some_and(|(_, block, garbage)| {
+            garbage.bytes == block.len() || (2 * garbage.bytes >= block.len() && block.extent().is_none())
         });
         if is_sparse {
             // A failed read has been recorded as a fault, which stops the member.

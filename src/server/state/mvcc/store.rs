@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::types::{LeaseId, Revision};
@@ -21,8 +21,9 @@ use super::hash::HashKv;
 use super::key_index::{KeyIndex, Place};
 use super::load::LoadCursor;
 use super::log::Log;
-use super::op::{KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
+use super::op::{Event, KeyRange, KeyValue, RangeOp, RangeResult, TxnOp, TxnResult};
 use super::range::{self, Count, PlannedRange};
+use super::recorder::EventLimit;
 use super::txn;
 use super::view::PinnedView;
 use super::write_txn::WriteTxn;
@@ -70,6 +71,9 @@ pub struct Store {
 struct Shared {
     space: RwLock<Space>,
     segments: OnceLock<Arc<Segments>>,
+    /// Whether the feature level allows values in the segments.
+    uses_segments: AtomicBool,
+    event_limit: OnceLock<EventLimit>,
     /// Held through one step of trimming. Comes before both other locks.
     trimming: Mutex<()>,
     pins: Mutex<Pins>,
@@ -95,6 +99,8 @@ pub(super) struct Space {
     /// Counts how often a restored space took the place of another.
     pub(super) epoch: u64,
     pub(super) loaded: LoadCursor,
+    /// The last revision that changed many keys, if it was written since this space was restored.
+    pub(super) last_large_write: Revision,
 }
 
 impl Space {
@@ -109,6 +115,7 @@ impl Space {
             hashes: Vec::new(),
             epoch: 0,
             loaded: LoadCursor::default(),
+            last_large_write: Revision(0),
         }
     }
 
@@ -154,10 +161,24 @@ impl Drop for Pin<'_> {
 impl Store {
     /// An empty store at revision 1.
     pub(crate) fn new() -> Self {
-        let space = RwLock::new(Space::new());
-        let (trimming, pins, changed) = (Mutex::default(), Mutex::default(), Condvar::new());
-        let (segments, import_session) = (OnceLock::new(), AtomicU64::new(0));
-        Store { shared: Arc::new(Shared { space, segments, trimming, pins, changed, import_session }) }
+        let shared = Shared {
+            space: RwLock::new(Space::new()),
+            segments: OnceLock::new(),
+            uses_segments: AtomicBool::new(false),
+            event_limit: OnceLock::new(),
+            trimming: Mutex::default(),
+            pins: Mutex::default(),
+            changed: Condvar::new(),
+            import_session: AtomicU64::new(0),
+        };
+        Store { shared: Arc::new(shared) }
+    }
+
+    /// Makes a write report no events if they would take more than `bytes` of memory. They are passed to
+    /// `on_omitted` in pieces instead, which must not use the store. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn limit_events(&self, bytes: usize, on_omitted: impl Fn(&[Event]) + Send + Sync + 'static) {
+        self.shared.event_limit.get_or_init(|| EventLimit { bytes, on_omitted: Box::new(on_omitted) });
     }
 
     /// Returns the import that the history comes from, or 0. It changes before another history replaces this one,
@@ -210,6 +231,37 @@ impl Store {
     pub fn index_bytes(&self) -> u64 {
         let space = self.read();
         space.log.index_bytes() + space.index.memory_bytes()
+    }
+
+    /// Returns the part of [`Store::index_bytes`] that compacted records take until their chunks are rewritten.
+    #[doc(hidden)]
+    pub fn dead_index_bytes(&self) -> u64 {
+        self.read().log.dead_head_bytes()
+    }
+
+    /// Returns the number of records that a compaction at the current revision would discard, at least.
+    #[doc(hidden)]
+    pub fn superseded_count(&self) -> u64 {
+        self.read().index.superseded_count()
+    }
+
+    pub(crate) fn last_large_write(&self) -> Revision {
+        self.read().last_large_write
+    }
+
+    pub(crate) fn uses_segments(&self) -> bool {
+        self.shared.uses_segments.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn start_using_segments(&self) {
+        self.shared.uses_segments.store(true, Ordering::Release);
+    }
+
+    /// Moves the sealed chunks to disk in the middle of a write. The next flush retries and reports a failure.
+    pub(super) fn spill(&self) {
+        if let Some(segments) = self.shared.segments.get().filter(|_| self.uses_segments()) {
+            let _ = self.write_chunks(segments, u64::MAX);
+        }
     }
 
     /// Counts these segments in the store's size.
@@ -330,7 +382,7 @@ impl Store {
 
     /// The one way to change the store; for the Applier alone.
     pub(crate) fn write(&self) -> WriteTxn<'_> {
-        WriteTxn::new(self.shared.space.write())
+        WriteTxn::new(self, self.shared.space.write(), self.shared.event_limit.get())
     }
 
     /// Runs `change` with all readers shut out.

@@ -1,7 +1,10 @@
 //! One write to the key space: all of its changes carry one revision, and readers see all of them or none.
 //!
-//! A long one lets readers in between its slices. They see nothing of it, for the store's revision moves only at its
-//! end. Compaction may come in, too, and move records: no location is kept from one slice to the next.
+//! A long write releases the lock between its slices. Readers see nothing of it, because the store's revision moves
+//! only at its end. Compaction may move records meanwhile, so no location is kept from one slice to the next.
+//!
+//! Apart from the index, a write takes bounded memory however many keys it changes: its events are limited, and lease
+//! changes and copied values are passed on between slices.
 
 use std::ops::ControlFlow;
 
@@ -16,9 +19,13 @@ use super::op::{DeleteOp, DeleteResult, Event, EventKind, KeyValue, PutOp, PutRe
 use super::ordered::Position;
 use super::range::{self, Count};
 use super::record::{Draft, DraftPut};
+use super::recorder::{EventLimit, Recorder};
 use super::revision::Stamp;
-use super::store::{Error, Space, WriteError};
+use super::store::{Error, Space, Store, WriteError};
 use super::view::View;
+
+/// Values that `ignore_value` copies are written to disk in steps of this size.
+const COPIED_BYTES_MAX: usize = if cfg!(test) { 100 } else { 1 << 20 };
 
 /// Which leases exist: asked before a put may name one.
 pub trait Leases {
@@ -39,23 +46,44 @@ pub(crate) struct LeaseChange {
 /// A write in progress. Check everything first: what was written is not taken back. After [`Error::Storage`] it must
 /// not be committed, and the store must not be written again.
 pub(crate) struct WriteTxn<'a> {
+    store: &'a Store,
     space: RwLockWriteGuard<'a, Space>,
     begin: Revision,
     /// Keys that exist with what was written so far.
     key_count: u64,
-    events: Vec<Event>,
+    events: Recorder<'a>,
     lease_changes: Vec<LeaseChange>,
+    on_lease_changes: &'a dyn Fn(Vec<LeaseChange>),
+    /// Bytes of copied values since the last write to disk.
+    copied_bytes: usize,
 }
 
 impl<'a> WriteTxn<'a> {
-    pub(super) fn new(space: RwLockWriteGuard<'a, Space>) -> Self {
-        let (begin, key_count) = (space.revision, space.key_count);
-        WriteTxn { space, begin, key_count, events: Vec::new(), lease_changes: Vec::new() }
+    pub(super) fn new(
+        store: &'a Store,
+        space: RwLockWriteGuard<'a, Space>,
+        limit: Option<&'a EventLimit>,
+    ) -> Self {
+        WriteTxn {
+            store,
+            begin: space.revision,
+            key_count: space.key_count,
+            space,
+            events: Recorder::new(limit),
+            lease_changes: Vec::new(),
+            on_lease_changes: &drop,
+            copied_bytes: 0,
+        }
+    }
+
+    /// Passes the keys that move between leases to `apply`, in order and without the store's lock.
+    pub(crate) fn on_lease_changes(self, apply: &'a dyn Fn(Vec<LeaseChange>)) -> Self {
+        Self { on_lease_changes: apply, ..self }
     }
 
     /// The revision that a read in this transaction sees: the next one as soon as something was written.
     pub(crate) fn revision(&self) -> Revision {
-        if self.events.is_empty() { self.begin } else { self.next() }
+        if self.events.count() == 0 { self.begin } else { self.next() }
     }
 
     fn next(&self) -> Revision {
@@ -78,15 +106,23 @@ impl<'a> WriteTxn<'a> {
         &mut self.space
     }
 
-    pub(crate) fn take_lease_changes(&mut self) -> Vec<LeaseChange> {
-        std::mem::take(&mut self.lease_changes)
+    /// Ends the write. Returns the store's revision, and the events in order unless they exceed their limit.
+    pub(crate) fn commit(mut self) -> (Revision, Vec<Event>) {
+        let revision = self.revision();
+        self.space.revision = revision;
+        self.space.key_count = self.key_count;
+        if self.events.count() > SOON_DONE_KEYS {
+            self.space.last_large_write = revision;
+        }
+        drop(self.space);
+        (self.on_lease_changes)(self.lease_changes);
+        (revision, self.events.finish())
     }
 
-    /// Ends the write: the store's revision now, and what changed, in order.
-    pub(crate) fn commit(mut self) -> (Revision, Vec<Event>) {
-        self.space.revision = self.revision();
-        self.space.key_count = self.key_count;
-        (self.space.revision, self.events)
+    /// Lets readers in, and passes on the lease changes so far.
+    fn end_slice(&mut self) {
+        let (changes, apply) = (std::mem::take(&mut self.lease_changes), self.on_lease_changes);
+        RwLockWriteGuard::unlocked_fair(&mut self.space, || apply(changes));
     }
 
     /// Whether [`WriteTxn::put`] may be called.
@@ -129,10 +165,17 @@ impl<'a> WriteTxn<'a> {
         } else {
             self.key_count += 1;
         }
+        let mut copied_bytes = 0;
         if let Some(previous) = previous_kv.as_ref().filter(|_| op.ignore_value) {
-            kv.value = previous.value.clone();
+            (kv.value, copied_bytes) = (previous.value.clone(), previous.value.len());
         }
-        self.write(position, EventKind::Put, kv);
+        self.write(position, Event { kind: EventKind::Put, kv }, copied_bytes);
+        self.copied_bytes += copied_bytes;
+        if self.copied_bytes >= COPIED_BYTES_MAX {
+            self.copied_bytes = 0;
+            let store = self.store;
+            self.unlocked(|| store.spill());
+        }
         Ok(PutResult { revision: main, prev_kv: previous_kv.filter(|_| wants_previous) })
     }
 
@@ -161,31 +204,34 @@ impl<'a> WriteTxn<'a> {
                 let prev_kvs = self.unlocked(|| Entry::load(&previous))?;
                 return Ok(DeleteResult { revision: self.revision(), deleted, prev_kvs });
             }
+            self.end_slice();
         }
     }
 
     /// Deletes the given keys, and lets readers in between batches.
-    pub(crate) fn delete_keys<'k>(&mut self, keys: impl Iterator<Item = &'k Bytes>) {
+    pub(crate) fn delete_keys(&mut self, keys: impl Iterator<Item = Bytes>) {
         for (count, key) in (1..).zip(keys) {
-            if let Some(place) = self.space.find(key, self.revision()) {
+            if let Some(place) = self.space.find(&key, self.revision()) {
                 self.delete_at(place);
             }
             if count % SOON_DONE_KEYS == 0 {
-                RwLockWriteGuard::bump(&mut self.space);
+                self.end_slice();
             }
         }
     }
 
     /// Writes a validated event of another store, and lets readers in between batches.
-    pub(super) fn replay(&mut self, Event { kind, kv }: Event) {
-        match kind {
-            EventKind::Put => self.key_count += u64::from(kv.version == 1),
+    pub(super) fn replay(&mut self, event: Event) {
+        // One entry replays several revisions, so its caller needs all events. The entry's size bounds them.
+        self.events.limit = None;
+        match event.kind {
+            EventKind::Put => self.key_count += u64::from(event.kv.version == 1),
             EventKind::Delete => self.key_count -= 1,
         }
-        let position = self.space.index.find(&kv.key, &self.space.log);
-        self.write(position, kind, kv);
-        if self.events.len().is_multiple_of(SOON_DONE_KEYS) {
-            RwLockWriteGuard::bump(&mut self.space);
+        let position = self.space.index.find(&event.kv.key, &self.space.log);
+        self.write(position, event, 0);
+        if self.events.count().is_multiple_of(SOON_DONE_KEYS) {
+            self.end_slice();
         }
     }
 
@@ -195,7 +241,8 @@ impl<'a> WriteTxn<'a> {
         let mod_revision = self.next();
         self.key_count -= 1;
         let position = self.space.index.find(&key, &self.space.log);
-        self.write(position, EventKind::Delete, KeyValue { key, mod_revision, ..KeyValue::default() });
+        let kv = KeyValue { key, mod_revision, ..KeyValue::default() };
+        self.write(position, Event { kind: EventKind::Delete, kv }, 0);
     }
 
     /// For a read that was checked before anything was written; without keys and count unless somebody waits
@@ -208,9 +255,14 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Appends one change to log and index.
-    fn write(&mut self, position: Result<Position, Position>, kind: EventKind, kv: KeyValue) {
+    fn write(
+        &mut self,
+        position: Result<Position, Position>,
+        Event { kind, kv }: Event,
+        copied_bytes: usize,
+    ) {
         let main = self.next();
-        let sub = u32::try_from(self.events.len()).expect("a transaction holds fewer than 2^32 changes");
+        let sub = u32::try_from(self.events.count()).expect("a transaction holds fewer than 2^32 changes");
         let is_tombstone = kind == EventKind::Delete;
         let put = (!is_tombstone).then(|| DraftPut {
             create: kv.create_revision,
@@ -232,7 +284,7 @@ impl<'a> WriteTxn<'a> {
         if let Some(place) = newest {
             space.log.supersede(place.location(), main);
         }
-        self.events.push(Event { kind, kv });
+        self.events.push(Event { kind, kv }, copied_bytes);
     }
 }
 

@@ -80,7 +80,9 @@ impl CatchUp {
     /// Returns whether the search is short enough for a thread that must not block.
     pub fn is_short(&self, store: &Store) -> bool {
         match &self.source {
-            Source::History { from, .. } => store.revision().0 - from.0 < SHORT_REVISIONS,
+            Source::History { from, .. } => {
+                store.revision().0 - from.0 < SHORT_REVISIONS && *from > store.last_large_write()
+            }
             Source::Queue(batch) => batch.events.len() <= SOON_DONE_KEYS,
         }
     }

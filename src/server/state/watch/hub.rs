@@ -44,6 +44,8 @@ pub(super) struct State {
     streams: HashMap<u64, Arc<Shared>>,
     next_stream: u64,
     watchers: usize,
+    /// The estimated memory of all watchers.
+    pub(super) watcher_bytes: usize,
     is_closed: bool,
     /// The memory of all batches and their queue items.
     queued_bytes: Arc<AtomicUsize>,
@@ -71,6 +73,7 @@ impl Hub {
             streams: HashMap::new(),
             next_stream: 0,
             watchers: 0,
+            watcher_bytes: 0,
             is_closed: false,
             queued_bytes: Arc::default(),
             queued_bytes_max: usize::MAX,
@@ -92,9 +95,9 @@ impl Hub {
         self.inner.state.lock().wake = Box::new(wake);
     }
 
-    /// Tells of a revision that the store has just reached, with all of its events. Revisions that were
-    /// left out (the store took over a leader's checkpoint: no events) are read from history by whoever
-    /// needs them. Called on the thread that applies: never blocks on a stream, never locks the store.
+    /// Passes on a revision that the store has just reached, with all of its events or none. Watchers read omitted
+    /// events and skipped revisions from the history. Call it on the applying thread, without the store's lock. It
+    /// never waits for a stream.
     pub fn notify(&self, revision: Revision, events: &[Event]) {
         let mut state = self.inner.state.lock();
         let session = self.inner.store.import_session();
@@ -105,12 +108,18 @@ impl Hub {
         if revision <= state.delivered {
             return;
         }
-        let complete = !events.is_empty() && revision.0 == state.delivered.0 + 1;
         if !state.groups.is_empty() {
-            if complete {
+            let (store, is_next) = (&self.inner.store, revision.0 == state.delivered.0 + 1);
+            if is_next && !events.is_empty() {
                 state.tell(revision, events);
+            } else if is_next && revision > store.compacted_revision() {
+                store.visit_event_heads(revision, |events| {
+                    let interested = state.groups.interested(revision, events);
+                    state.send_to_history(interested);
+                });
             } else {
-                state.send_to_history(revision);
+                let due = state.groups.due_by(revision);
+                state.send_to_history(due);
             }
         }
         state.delivered = revision;
@@ -173,9 +182,9 @@ impl State {
         }
     }
 
-    /// The events up to `revision` are not at hand: who wants them reads them from the store.
-    fn send_to_history(&mut self, revision: Revision) {
-        for token in self.groups.due_by(revision) {
+    /// Makes these watchers read the revisions after `delivered` from the store.
+    fn send_to_history(&mut self, tokens: Vec<Token>) {
+        for token in tokens {
             if let Some(watcher) = self.groups.remove(token) {
                 let next = watcher.min.max(Revision(self.delivered.0 + 1));
                 watcher.stream.fall_behind(watcher.id, token, next);
@@ -197,14 +206,16 @@ impl State {
         });
     }
 
-    pub(super) fn new_token(&mut self) -> Token {
+    pub(super) fn new_token(&mut self, bytes: usize) -> Token {
+        self.watcher_bytes += bytes;
         self.next_token += 1;
         self.watchers += 1;
         Token(self.next_token)
     }
 
     /// The watcher is over, wherever it was.
-    pub(super) fn forget(&mut self, token: Token) {
+    pub(super) fn forget(&mut self, token: Token, bytes: usize) {
+        self.watcher_bytes -= bytes;
         self.groups.remove(token);
         self.watchers -= 1;
     }
@@ -213,9 +224,9 @@ impl State {
         self.groups.insert(token, watcher);
     }
 
-    pub(super) fn stream_ended(&mut self, number: u64, tokens: impl Iterator<Item = Token>) {
-        for token in tokens {
-            self.forget(token);
+    pub(super) fn stream_ended(&mut self, number: u64, watchers: impl Iterator<Item = (Token, usize)>) {
+        for (token, bytes) in watchers {
+            self.forget(token, bytes);
         }
         if let Some(stream) = self.streams.remove(&number) {
             self.awaiting_progress.retain(|(_, waiting)| !Arc::ptr_eq(waiting, &stream));

@@ -16,7 +16,9 @@ use super::batch::Batch;
 use super::catch_up::{CatchUp, CaughtUp, Resume, Source};
 use super::groups::{Synced, Token};
 use super::hub::Hub;
-use super::watcher::{CloseReason, Create, Filters, Message, Refused, Told, WatchId, is_empty, wants};
+use super::watcher::{
+    CloseReason, Create, Filters, Message, Refused, Told, WatchId, is_empty, memory_bytes, wants,
+};
 use crate::mvcc::{self, KeyRange};
 
 /// Batches that wait for a slow client before its watchers fall back on history.
@@ -283,16 +285,24 @@ pub struct Requests {
 impl Requests {
     /// Makes a watcher, or says in the stream why not.
     pub fn create(&self, create: Create) {
+        self.create_within(create, usize::MAX);
+    }
+
+    /// Like [`Requests::create`], but refuses if all watchers together would take more than `bytes_max` of memory.
+    #[doc(hidden)]
+    pub fn create_within(&self, create: Create, bytes_max: usize) {
         let mut hub = self.hub.inner.state.lock();
         let revision = self.hub.inner.store.revision();
         let mut state = self.shared.state.lock();
         if state.ended {
             return;
         }
-        match self.refusal_or_id(&create, &mut state) {
+        let bytes = memory_bytes(&create.range);
+        let fits = hub.watcher_bytes + bytes <= bytes_max;
+        match if fits { self.refusal_or_id(&create, &mut state) } else { Err(Refused::MemoryLimit) } {
             Err(reason) => state.queue.push_back(Item::Message(Message::Refused { reason, revision })),
             Ok(id) => {
-                let token = hub.new_token();
+                let token = hub.new_token(bytes);
                 let (start, filters) = (create.start, create.filters);
                 state.queue.push_back(Item::Message(Message::Created { id, revision }));
                 state.watchers.insert(id, Watcher::new(token, &create));
@@ -330,7 +340,7 @@ impl Requests {
     pub fn cancel(&self, id: WatchId) {
         let mut hub = self.hub.inner.state.lock();
         let Some(watcher) = self.shared.state.lock().watchers.remove(&id) else { return };
-        hub.forget(watcher.token);
+        hub.forget(watcher.token, memory_bytes(&watcher.range));
         let revision = self.hub.inner.store.revision();
         drop(hub);
         self.shared.push(Message::Canceled { id, revision });
@@ -520,7 +530,7 @@ impl Drop for Stream {
         state.queue.clear();
         let watchers = std::mem::take(&mut state.watchers);
         drop(state);
-        hub.stream_ended(self.number, watchers.into_values().map(|w| w.token));
+        hub.stream_ended(self.number, watchers.into_values().map(|w| (w.token, memory_bytes(&w.range))));
         drop(hub);
         self.shared.input.wake();
     }

@@ -502,3 +502,49 @@ fn a_memory_limit_splits_a_catch_up_by_size_including_previous_values() {
         assert_eq!(told(&world, &mut stream).len(), 1 + messages);
     }
 }
+
+#[test]
+fn omitted_events_reach_their_watchers_and_leave_the_others_synced() {
+    let mut world = World::new();
+    let omitted = Arc::new(parking_lot::Mutex::new(0));
+    let count = Arc::clone(&omitted);
+    world
+        .applier
+        .state()
+        .store()
+        .limit_events(3 * size_of::<Event>(), move |events| *count.lock() += events.len());
+    let keys: Vec<_> = (10..60).map(|number| format!("k{number}")).collect();
+    keys.iter().for_each(|key| _ = world.put(key, "v"));
+    let mut streams = [all(), one("k59"), one("other")].map(|create| {
+        let mut stream = world.stream();
+        stream.requests().create(create);
+        told(&world, &mut stream);
+        stream
+    });
+
+    let (revision, events) =
+        world.apply(Command::DeleteRange(DeleteOp { range: all().range, prev_kv: false }));
+    assert_eq!((events.len(), *omitted.lock()), (0, keys.len()));
+    world.hub.notify(revision, &events);
+    assert_eq!(world.hub.counts().slow, 2);
+    let deletes: Vec<_> = keys.iter().map(|key| format!("-{key}@52")).collect();
+    assert_eq!(
+        streams.each_mut().map(|stream| told(&world, stream).concat()),
+        [format!("0 at 52: {}", deletes.join(" ")), "0 at 52: -k59@52".to_owned(), String::new()]
+    );
+}
+
+#[test]
+fn watchers_beyond_the_budget_are_refused_until_others_end() {
+    let world = World::new();
+    let (mut first, mut second) = (world.stream(), world.stream());
+    let create = |stream: &mut Stream| {
+        stream.requests().create_within(one("a"), 2500);
+        told(&world, stream).last().is_some_and(|line| line.contains("created"))
+    };
+    assert!(create(&mut first) && create(&mut first) && !create(&mut second));
+    first.requests().cancel(WatchId(0));
+    assert!(create(&mut second) && !create(&mut second));
+    drop(first);
+    assert!(create(&mut second));
+}

@@ -6,6 +6,9 @@ use kvorum_core::types::Revision;
 
 use crate::mvcc::{Event, EventKind, KeyRange};
 
+/// Estimated memory of a watcher in its stream, its queue and the hub, beside its keys.
+const WATCHER_BYTES: usize = 1024;
+
 /// Identity of a watcher within its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatchId(pub i64);
@@ -53,7 +56,7 @@ pub struct Create {
     pub fragment: bool,
 }
 
-/// Why a watcher was not made. The texts are etcd's.
+/// Why a watcher was not created. The texts are etcd's, if it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
@@ -70,6 +73,8 @@ pub enum Refused {
     UserEmpty,
     #[error("rpc error: code = PermissionDenied desc = etcdserver: permission denied")]
     PermissionDenied,
+    #[error("kvorum: this member's memory limit allows no more watchers; cancel some, or raise the limit")]
+    MemoryLimit,
 }
 
 /// Why the server ends a stream.
@@ -85,6 +90,8 @@ pub enum CloseReason {
     Storage,
     /// A standby has discarded its history to import another.
     ImportRestarted,
+    /// A request does not fit the memory limit.
+    MemoryLimit,
 }
 
 /// One thing a stream tells its client. `revision` is the store's when the message was made.
@@ -140,4 +147,13 @@ pub(super) fn is_empty(range: &KeyRange) -> bool {
         KeyRange::Span(start, end) => end <= start,
         KeyRange::One(_) | KeyRange::From(_) => false,
     }
+}
+
+/// Estimates the memory of a watcher of `range`.
+pub(super) fn memory_bytes(range: &KeyRange) -> usize {
+    WATCHER_BYTES
+        + match range {
+            KeyRange::One(key) | KeyRange::From(key) => key.len(),
+            KeyRange::Span(start, end) => start.len() + end.len(),
+        }
 }

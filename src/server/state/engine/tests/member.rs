@@ -124,7 +124,7 @@ impl Member {
         self.wal.write(vec![Record::Purged { through, position: Bytes::new() }])
     }
 
-    fn reclaim(&self, scope: Reclaim) -> io::Result<()> {
+    pub(super) fn reclaim(&self, scope: Reclaim) -> io::Result<()> {
         while self.engine.reclaim(scope)? {
             self.save(self.applier.checkpoint())?;
         }

@@ -19,6 +19,7 @@ use self::workload::Step::{Defragment, Flush, Install, Reclaim, Save, Trim, Writ
 use self::workload::{RAISE_INDEX, apply, put};
 use super::is_disk_full;
 use crate::apply::Command;
+use crate::mvcc::{Op, PutOp, TxnOp};
 
 const SAMPLED_POINTS: usize = 30;
 
@@ -99,6 +100,48 @@ fn a_checkpoint_writes_only_the_change_and_the_list_of_segments() {
     let written = measure(2000);
     assert!((1000..2000).contains(&written), "{written}");
     assert_eq!(measure(200_000), written);
+}
+
+#[test]
+fn copied_values_go_to_disk_while_their_transaction_is_applied() {
+    let (mut member, ..) = start();
+    member.run_all(&[Write(RAISE_INDEX), Flush]);
+    for key in 0..20 {
+        apply(&mut member.applier, Command::Put(put(key, vec![1; 1000]))).unwrap();
+    }
+    member.run_all(&[Save]);
+    let success = (0..20).map(|key| Op::Put(PutOp { ignore_value: true, ..put(key, "") })).collect();
+    apply(&mut member.applier, Command::Txn(TxnOp { success, ..TxnOp::default() })).unwrap();
+    let state = member.applier.state();
+    assert_eq!(state.store().unwritten_bytes(), 0);
+    let copy = state.store().get_at(b"key/19", state.store().revision()).unwrap();
+    assert_eq!((copy.mod_revision, &copy.value[..]), (state.store().revision(), &[1; 1000][..]));
+}
+
+/// The values keep the segments from being sparse.
+#[test]
+fn compacted_heads_leave_memory_without_a_defragmentation() {
+    for (value_bytes, scope) in [(200, super::Reclaim::Sparse), (1200, super::Reclaim::Memory)] {
+        let (mut member, ..) = start();
+        member.run_all(&[Write(RAISE_INDEX), Flush, Defragment]);
+        for key in 0..100 {
+            let counter = PutOp { key: vec![b'c'; 60].into(), ..put(0, "") };
+            for put in [counter, put(1000 + key, vec![1; value_bytes])] {
+                apply(&mut member.applier, Command::Put(put)).unwrap();
+            }
+        }
+        let state = member.applier.state();
+        let store = state.store();
+        member.run_all(&[Save]);
+        apply(&mut member.applier, Command::Compact { revision: store.revision(), physical: false }).unwrap();
+        member.run_all(&[Trim]);
+        let (dead_bytes, digest) = (store.dead_index_bytes(), workload::Digest::of(&state));
+        member.reclaim(scope).unwrap();
+        assert!(dead_bytes > 6000 && store.dead_index_bytes() <= store.index_bytes() / 16, "{scope:?}");
+        let saved = member.engine.latest().unwrap();
+        assert!(store.head_bytes_only_in(&saved.state.as_ref().unwrap().space) <= store.index_bytes() / 16);
+        assert_eq!(workload::Digest::of(&state), digest);
+    }
 }
 
 /// The file may already have its final name, so a restart would need its segments.
