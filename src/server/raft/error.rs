@@ -45,7 +45,7 @@ pub enum Error {
     FeatureLevelTooLow { what: &'static str, needed: FeatureLevel, current: FeatureLevel },
     #[error(
         "memory limit reached: keys, history and leases take {used} bytes, and the limit allows {allowed}; raise the \
-         memory limit, or delete keys, compact and defragment; then disarm the NOSPACE alarm"
+         memory limit, or delete keys and compact; then disarm the NOSPACE alarm"
     )]
     MemoryExceeded { used: u64, allowed: u64 },
     #[error(
@@ -53,6 +53,16 @@ pub enum Error {
          compact between requests"
     )]
     DeleteTooLarge { keys: u64, allowed: u64 },
+    #[error(
+        "memory limit reached: deleted keys take memory until they are compacted; compact and delete again, or raise \
+         the memory limit"
+    )]
+    TooManyTombstones,
+    #[error(
+        "ignore_value would write {bytes} bytes of values again, but there is space for {allowed}; put fewer keys \
+         per transaction"
+    )]
+    CopyTooLarge { bytes: u64, allowed: u64 },
 }
 
 /// Why this member cannot go on; it must stop, and its process with it.

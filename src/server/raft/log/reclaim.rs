@@ -70,13 +70,13 @@ pub(crate) async fn run_reclaims(shared: Arc<Shared>) {
     let (mut done, mut has_warned) = (None, false);
     loop {
         sleep(POLL_INTERVAL).await;
-        let is_low = shared.capacity.is_space_low();
-        let marker = shared.engine.reclaim_marker().map(|marker| (marker, is_low));
+        let scope = shared.capacity.reclaim_scope();
+        let marker = shared.engine.reclaim_marker().map(|marker| (marker, scope));
         if marker.is_none() || (marker == done && !shared.engine.segments().has_unused()) {
             continue;
         }
         let _one_at_a_time = shared.maintenance.reclaiming.lock().await;
-        match reclaim(&shared, if is_low { Reclaim::Eager } else { Reclaim::Sparse }).await {
+        match reclaim(&shared, scope).await {
             Ok(()) => (done, has_warned) = (marker, false),
             Err(error) => {
                 if !std::mem::replace(&mut has_warned, true) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_state::apply::{Command, Rejection};
+use kvorum_state::engine::Reclaim;
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
@@ -40,6 +41,7 @@ pub(crate) struct Capacity {
     bytes_until_check: AtomicI64,
     is_exhausted: AtomicBool,
     is_space_low: AtomicBool,
+    is_memory_wasted: AtomicBool,
 }
 
 impl Capacity {
@@ -54,8 +56,13 @@ impl Capacity {
         }
     }
 
-    pub(crate) fn is_space_low(&self) -> bool {
-        self.is_space_low.load(Ordering::Relaxed)
+    /// Returns how much garbage is worth reclaiming now.
+    pub(crate) fn reclaim_scope(&self) -> Reclaim {
+        match (self.is_memory_wasted.load(Ordering::Relaxed), self.is_space_low.load(Ordering::Relaxed)) {
+            (true, _) => Reclaim::Memory,
+            (false, true) => Reclaim::Eager,
+            (false, false) => Reclaim::Sparse,
+        }
     }
 }
 
@@ -87,6 +94,8 @@ pub(crate) struct IndexMemory {
     /// The part of the memory limit that is not set aside for buffers.
     pub available: u64,
     alarm_bytes: u64,
+    /// The part of `bytes` that compacted records take until it is reclaimed.
+    dead_bytes: u64,
 }
 
 impl IndexMemory {
@@ -94,20 +103,52 @@ impl IndexMemory {
     /// because an upgrade from 0.1 would then stop the writes of a cluster that fits its limit.
     fn new(bytes: u64, limit: u64, uses_segments: bool) -> Self {
         let available = limit - (limit / 2).min(limit / 4 + (256 << 20));
-        Self { bytes, available, alarm_bytes: if uses_segments { available / 2 } else { available } }
+        let alarm_bytes = if uses_segments { available / 2 } else { available };
+        Self { bytes, available, alarm_bytes, dead_bytes: 0 }
     }
 
     pub(crate) fn measure(shared: &Shared) -> Self {
         let (store, uses_segments) = (shared.state.store(), shared.engine.uses_segments());
         let lease_bytes = shared.state.leases().memory_bytes();
+        let other_bytes = lease_bytes + shared.state.auth().memory_bytes() as u64;
         // Values that are about to be flushed count as buffers.
         let is_flushing = uses_segments && !shared.maintenance.is_disk_full();
-        let bytes = store.index_bytes() + lease_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
-        Self::new(bytes, shared.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments)
+        let bytes = store.index_bytes() + other_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
+        let index =
+            Self::new(bytes, shared.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
+        Self { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
+    }
+
+    /// Leaves out compacted records up to a margin, so that they are reclaimed before they raise the alarm.
+    fn counted_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.dead_bytes.min(self.alarm_bytes / 4))
     }
 
     fn slack(&self) -> u64 {
-        self.alarm_bytes.saturating_sub(self.bytes)
+        self.alarm_bytes.saturating_sub(self.counted_bytes())
+    }
+
+    /// Returns the size up to which the index may grow while the alarm is raised.
+    fn ceiling(&self) -> u64 {
+        self.alarm_bytes.max(self.available / 4 * 3)
+    }
+
+    fn is_wasted(&self) -> bool {
+        self.bytes > self.alarm_bytes / 2 && self.dead_bytes > self.alarm_bytes / 16
+    }
+
+    /// Some space is always left after a compaction, because deleting is the only way to shrink a full index.
+    pub(crate) fn space_for_tombstones(&self, history_bytes: u64) -> u64 {
+        let below_ceiling = self.ceiling().saturating_sub(self.counted_bytes());
+        below_ceiling.max((self.ceiling() / 16).saturating_sub(history_bytes))
+    }
+
+    /// Fails if the index has reached its ceiling.
+    pub(crate) fn require_headroom(&self) -> Result<(), Error> {
+        match self.counted_bytes() < self.ceiling() {
+            true => Ok(()),
+            false => Err(Shortage::Memory(*self).to_error()),
+        }
     }
 }
 
@@ -189,6 +230,16 @@ pub(crate) async fn admit_put(shared: &Arc<Shared>) -> Result<(), Error> {
     .await
 }
 
+/// Returns the bytes of values that can be written at once: to the disk, or to memory if they cannot be flushed.
+pub(crate) async fn space_for_values(shared: &Arc<Shared>) -> Result<u64, Error> {
+    if !shared.engine.uses_segments() || shared.maintenance.is_disk_full() {
+        return Ok(IndexMemory::measure(shared).slack());
+    }
+    let measured = Arc::clone(shared);
+    let volume = shared.host.spawn_blocking(move || measure_volumes(&measured)).await;
+    Ok(volume.map_err(|_| Error::Stopped)?.map_or(0, |volume| volume.slack()))
+}
+
 /// Raises the alarm if a resource is exhausted.
 async fn check(shared: &Arc<Shared>) -> Result<Option<Shortage>, Error> {
     let alarm = Alarm { member: shared.me, kind: AlarmKind::NoSpace };
@@ -215,6 +266,7 @@ fn find_shortage(shared: &Shared) -> Option<Shortage> {
         .ok();
     let (index, metrics) = (IndexMemory::measure(shared), &shared.metrics.capacity);
     metrics.index_bytes.set(gauge(index.bytes));
+    shared.capacity.is_memory_wasted.store(index.is_wasted(), Ordering::Relaxed);
     if let Some(limit) = shared.capacity.resources.memory_bytes {
         metrics.memory_limit_bytes.set(gauge(limit));
         metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
@@ -280,6 +332,23 @@ mod tests {
             assert_eq!(IndexMemory::new(0, limit << 20, true).slack(), index << 20);
             assert_eq!(IndexMemory::new(0, limit << 20, false).slack(), index << 21);
         }
+    }
+
+    #[test]
+    fn compacted_records_raise_no_alarm_within_a_margin() {
+        let index = |mib: u64, dead_mib: u64| IndexMemory {
+            dead_bytes: dead_mib << 20,
+            ..IndexMemory::new(mib << 20, 128 << 20, true)
+        };
+        assert_eq!([index(32, 0), index(32, 30), index(40, 30)].map(|index| index.slack() >> 20), [0, 8, 0]);
+        assert!(index(17, 3).is_wasted() && !index(16, 15).is_wasted() && !index(31, 1).is_wasted());
+    }
+
+    #[test]
+    fn a_full_index_allows_deletes_after_each_compaction() {
+        let space =
+            |mib: u64, history| IndexMemory::new(mib << 20, 128 << 20, true).space_for_tombstones(history);
+        assert_eq!([space(32, 0), space(48, 16 << 20), space(70, 0)], [16 << 20, 0, 3 << 20]);
     }
 
     #[test]

@@ -1,23 +1,26 @@
 //! Bounds the memory that client proposals take on their way through Raft and when they are applied.
+//!
+//! A committed entry cannot be refused. If it did not fit, it would kill every member, and again at each replay of
+//! the WAL. The proposing member therefore estimates what the entry adds, reserves that in a window until the entry
+//! is applied, and refuses an entry that the index or the disk has no space for.
 
 use std::sync::Arc;
 
-use kvorum_core::types::Revision;
+use bytes::Bytes;
 use kvorum_state::apply::Command;
-use kvorum_state::mvcc::{KeyRange, Op, RangeOp, TxnOp};
+use kvorum_state::auth::AuthCommand;
+use kvorum_state::mvcc::{Deletes, KeyRange, Op, PutOp, Store, TOMBSTONE_BYTES, TxnOp};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::error::Error;
-use crate::resources::capacity::IndexMemory;
+use crate::resources::capacity::{self, IndexMemory};
 use crate::shared::Shared;
 
 /// Proposals up to this size are limited only by their number.
 const SMALL_BYTES: usize = 1024;
-/// Estimated memory of a deleted key's event and history, beside its tombstone.
-const DELETE_BYTES: u64 = 384;
-/// This many keys can always be deleted at once.
-const DELETE_KEYS_MIN: u64 = 1000;
+/// What a put adds to the index, beside its key.
+const PUT_BYTES: usize = 200;
 
 /// The bytes that this member may have proposed but not applied.
 pub(crate) struct Window {
@@ -35,18 +38,31 @@ impl Window {
 /// What a command writes, in all branches.
 #[derive(Default)]
 struct Writes {
+    /// The memory of the data that the command itself contains.
     put_bytes: usize,
+    /// The keys whose current values it writes again.
+    copied_keys: Vec<Bytes>,
+    deleted_keys: Deletes,
     deleted_ranges: Vec<KeyRange>,
+    grows_auth: bool,
 }
 
 impl Writes {
     fn of(command: &Command) -> Self {
         let mut writes = Self::default();
         match command.without_identity() {
-            Command::Put(put) => writes.put_bytes = put.key.len() + put.value.len(),
+            Command::Put(put) => writes.add_put(put),
             Command::DeleteRange(delete) => writes.add_delete(&delete.range),
             Command::Txn(txn) => writes.add_txn(txn),
             Command::Standby(step) => writes.put_bytes = step.0.encoded_len(),
+            Command::Auth(change) => {
+                use AuthCommand::{AddRole, AddUser, ChangePassword, GrantPermission, GrantRole};
+                writes.put_bytes = change.encoded_len();
+                writes.grows_auth = matches!(
+                    **change,
+                    AddUser(_) | ChangePassword(_) | GrantRole(_) | AddRole(_) | GrantPermission(_)
+                );
+            }
             _ => {}
         }
         writes
@@ -55,7 +71,7 @@ impl Writes {
     fn add_txn(&mut self, txn: &TxnOp) {
         for op in txn.success.iter().chain(&txn.failure) {
             match op {
-                Op::Put(put) => self.put_bytes += put.key.len() + put.value.len(),
+                Op::Put(put) => self.add_put(put),
                 Op::Delete(delete) => self.add_delete(&delete.range),
                 Op::Txn(txn) => self.add_txn(txn),
                 Op::Range(_) => {}
@@ -63,11 +79,28 @@ impl Writes {
         }
     }
 
+    fn add_put(&mut self, put: &PutOp) {
+        self.put_bytes += PUT_BYTES + put.key.len() + put.value.len();
+        self.copied_keys.extend(put.ignore_value.then(|| put.key.clone()));
+    }
+
     fn add_delete(&mut self, range: &KeyRange) {
-        if !matches!(range, KeyRange::One(_)) {
-            self.deleted_ranges.push(range.clone());
+        match range {
+            KeyRange::One(key) => self.deleted_keys.add(key),
+            range => self.deleted_ranges.push(range.clone()),
         }
     }
+
+    fn depends_on_store(&self) -> bool {
+        !self.copied_keys.is_empty() || !self.deleted_ranges.is_empty()
+    }
+}
+
+/// The part of a command's cost that depends on the store.
+#[derive(Clone, Copy, Default)]
+struct Estimate {
+    copied_bytes: u64,
+    deletes: Deletes,
 }
 
 /// Waits until the command fits the window. The permit must be held until the proposal completes.
@@ -75,19 +108,64 @@ pub(crate) async fn admit(
     shared: &Arc<Shared>,
     command: &Command,
 ) -> Result<Option<OwnedSemaphorePermit>, Error> {
-    let Writes { put_bytes, deleted_ranges } = Writes::of(command);
-    if !deleted_ranges.is_empty() {
-        let shared = Arc::clone(shared);
-        let checked = shared.host.clone().spawn_blocking(move || check_deletes(&shared, deleted_ranges));
-        checked.await.map_err(|_| Error::Stopped)??;
+    let writes = Writes::of(command);
+    if writes.grows_auth {
+        IndexMemory::measure(shared).require_headroom()?;
     }
-    if put_bytes <= SMALL_BYTES {
+    if writes.depends_on_store() && shared.capacity.resources.memory_bytes.is_some() {
+        return Box::pin(admit_by_estimate(shared, writes)).await;
+    }
+    let permit = reserve(shared, writes.put_bytes.saturating_add(writes.deleted_keys.bytes as usize)).await?;
+    check_deletes(shared, writes.deleted_keys)?;
+    Ok(permit)
+}
+
+async fn admit_by_estimate(
+    shared: &Arc<Shared>,
+    writes: Writes,
+) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    // A member that lags would estimate from old data.
+    shared.reads.wait().await?;
+    let writes = Arc::new(writes);
+    let mut estimate = estimate(shared, &writes).await?;
+    let bytes = writes.put_bytes.saturating_add((estimate.copied_bytes + estimate.deletes.bytes) as usize);
+    let must_wait = bytes.min(shared.window.bytes) > shared.window.permits.available_permits();
+    let permit = reserve(shared, bytes).await?;
+    if must_wait {
+        estimate = self::estimate(shared, &writes).await?;
+    }
+    check_deletes(shared, estimate.deletes)?;
+    if estimate.copied_bytes > shared.window.bytes as u64 {
+        let allowed = capacity::space_for_values(shared).await? / member_count(shared);
+        if estimate.copied_bytes > allowed {
+            return Err(Error::CopyTooLarge { bytes: estimate.copied_bytes, allowed });
+        }
+    }
+    Ok(permit)
+}
+
+async fn estimate(shared: &Arc<Shared>, writes: &Arc<Writes>) -> Result<Estimate, Error> {
+    let store = shared.state.store();
+    let copied_bytes = writes.copied_keys.iter().map(|key| store.value_len(key) as u64).sum();
+    let deletes = match store.try_estimate_deletes(&writes.deleted_ranges, writes.deleted_keys) {
+        Some(deletes) => deletes,
+        None => {
+            let (store, writes) = (store.clone(), Arc::clone(writes));
+            let scan = move || store.estimate_deletes(&writes.deleted_ranges, writes.deleted_keys);
+            shared.host.spawn_blocking(scan).await.map_err(|_| Error::Stopped)?
+        }
+    };
+    Ok(Estimate { copied_bytes, deletes })
+}
+
+/// A command that is larger than the window takes all of it.
+async fn reserve(shared: &Shared, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    if bytes <= SMALL_BYTES {
         return Ok(None);
     }
-    let Window { permits, bytes } = &shared.window;
-    let permit = Arc::clone(permits).acquire_many_owned(put_bytes.min(*bytes) as u32);
+    let permit = Arc::clone(&shared.window.permits).acquire_many_owned(bytes.min(shared.window.bytes) as u32);
     let permit = Box::pin(timeout(shared.request_timeout(), permit)).await.map_err(|_| Error::Timeout)?;
-    check_wal_backlog(shared, put_bytes)?;
+    check_wal_backlog(shared, bytes)?;
     Ok(permit.ok())
 }
 
@@ -100,33 +178,59 @@ pub(crate) fn check_wal_backlog(shared: &Shared, proposal_bytes: usize) -> Resul
     }
 }
 
-/// Refuses a delete whose tombstones do not fit. It would kill every member, and again at each replay of the WAL.
-fn check_deletes(shared: &Shared, ranges: Vec<KeyRange>) -> Result<(), Error> {
-    let (store, index) = (shared.state.store(), IndexMemory::measure(shared));
-    let all_keys = store.key_count();
-    let bytes_per_key = DELETE_BYTES + store.index_bytes() / all_keys.max(1);
-    let allowed = (index.available.saturating_sub(index.bytes) / bytes_per_key).max(DELETE_KEYS_MIN);
-    if all_keys <= allowed {
-        return Ok(());
-    }
-    let count = |range| store.range(&count_request(range));
-    let keys = ranges.into_iter().flat_map(count).map(|result| result.count.cast_unsigned()).sum();
-    if keys > allowed { Err(Error::DeleteTooLarge { keys, allowed }) } else { Ok(()) }
+fn member_count(shared: &Shared) -> u64 {
+    shared.state.members().iter().count().max(1) as u64
 }
 
-fn count_request(range: KeyRange) -> RangeOp {
-    let unset = Revision(0);
-    RangeOp {
-        range,
-        count_only: true,
-        keys_only: false,
-        limit: 0,
-        sort: None,
-        serializable: true,
-        revision: unset,
-        min_mod_revision: unset,
-        max_mod_revision: unset,
-        min_create_revision: unset,
-        max_create_revision: unset,
+fn check_deletes(shared: &Shared, deletes: Deletes) -> Result<(), Error> {
+    if deletes.keys == 0 {
+        return Ok(());
+    }
+    let space = DeleteSpace::measure(shared.state.store(), IndexMemory::measure(shared));
+    space.check(deletes, shared.window.bytes as u64, member_count(shared))
+}
+
+/// The memory for tombstones.
+struct DeleteSpace {
+    free_bytes: u64,
+    /// An upper bound on the tombstones of all keys.
+    all_keys_bytes: u64,
+}
+
+impl DeleteSpace {
+    fn measure(store: &Store, index: IndexMemory) -> Self {
+        Self {
+            free_bytes: index.space_for_tombstones(store.superseded_count() * TOMBSTONE_BYTES),
+            all_keys_bytes: store.index_bytes() + store.key_count() * TOMBSTONE_BYTES,
+        }
+    }
+
+    /// Each member may have one delete in flight that exceeds its window, so such a delete gets only its share.
+    fn check(&self, Deletes { keys, bytes }: Deletes, window_bytes: u64, members: u64) -> Result<(), Error> {
+        let allowed_bytes = (self.free_bytes / members).max(window_bytes).min(self.free_bytes);
+        if bytes <= allowed_bytes || self.all_keys_bytes <= self.free_bytes {
+            return Ok(());
+        }
+        match allowed_bytes / bytes.div_ceil(keys) {
+            0 => Err(Error::TooManyTombstones),
+            allowed => Err(Error::DeleteTooLarge { keys, allowed }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_share_the_space_for_large_deletes() {
+        let check = |free_bytes, all_keys_bytes, keys| {
+            DeleteSpace { free_bytes, all_keys_bytes }.check(Deletes { keys, bytes: keys * 200 }, 2000, 3)
+        };
+        assert_eq!(check(60_000, 60_001, 100), Ok(()));
+        assert_eq!(check(60_000, 60_001, 101), Err(Error::DeleteTooLarge { keys: 101, allowed: 100 }));
+        assert_eq!(check(60_000, 60_000, 300), Ok(()), "no number of deletes can exceed all keys");
+        assert_eq!(check(3000, 60_000, 10), Ok(()), "a delete within the window is not divided");
+        assert_eq!(check(199, 60_000, 1), Err(Error::TooManyTombstones));
     }
 }
