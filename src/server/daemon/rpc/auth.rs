@@ -8,12 +8,14 @@ use bytes::Bytes;
 use kvorum_proto::{authpb, etcdserverpb as pb};
 use kvorum_state::apply::Command;
 use kvorum_state::auth::{AuthCommand, AuthError, AuthStore, command_name};
-use tonic::Status;
+use prost::Message;
+use tonic::{Response, Status};
 
 use super::access::{Access, Caller, auth_status};
 use super::consensus::Consensus;
 use super::dispatch::Call;
 use super::header::Headers;
+use super::reads::Reads;
 
 /// A shorter password is accepted, as in etcd, but causes a warning.
 const RECOMMENDED_PASSWORD_LENGTH: usize = 8;
@@ -22,6 +24,7 @@ pub(super) struct Auth {
     pub(super) access: Access,
     pub(super) headers: Headers,
     pub(super) consensus: Consensus,
+    pub(super) reads: Arc<Reads>,
 }
 
 impl Auth {
@@ -79,17 +82,19 @@ impl Auth {
     pub(super) async fn user_get(
         self: Arc<Self>,
         call: Call<pb::AuthUserGetRequest>,
-    ) -> Result<pb::AuthUserGetResponse, Status> {
-        let roles = self.read().await?.roles_of(&call.message.name).map_err(auth_status)?.to_vec();
-        Ok(pb::AuthUserGetResponse { header: self.headers.now(), roles })
+    ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+        self.list(|store, header| {
+            let roles = store.roles_of(&call.message.name).map_err(auth_status)?.to_vec();
+            Ok(pb::AuthUserGetResponse { header, roles })
+        })
+        .await
     }
 
     pub(super) async fn user_list(
         self: Arc<Self>,
         _: Call<pb::AuthUserListRequest>,
-    ) -> Result<pb::AuthUserListResponse, Status> {
-        let users = self.read().await?.user_names();
-        Ok(pb::AuthUserListResponse { header: self.headers.now(), users })
+    ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+        self.list(|store, header| Ok(pb::AuthUserListResponse { header, users: store.user_names() })).await
     }
 
     pub(super) async fn user_delete(
@@ -143,17 +148,28 @@ impl Auth {
     pub(super) async fn role_get(
         self: Arc<Self>,
         call: Call<pb::AuthRoleGetRequest>,
-    ) -> Result<pb::AuthRoleGetResponse, Status> {
-        let perm = self.read().await?.permissions_of(&call.message.role).map_err(auth_status)?;
-        Ok(pb::AuthRoleGetResponse { header: self.headers.now(), perm })
+    ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+        self.list(|store, header| {
+            let perm = store.permissions_of(&call.message.role).map_err(auth_status)?;
+            Ok(pb::AuthRoleGetResponse { header, perm })
+        })
+        .await
     }
 
     pub(super) async fn role_list(
         self: Arc<Self>,
         _: Call<pb::AuthRoleListRequest>,
-    ) -> Result<pb::AuthRoleListResponse, Status> {
-        let roles = self.read().await?.role_names();
-        Ok(pb::AuthRoleListResponse { header: self.headers.now(), roles })
+    ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+        self.list(|store, header| Ok(pb::AuthRoleListResponse { header, roles: store.role_names() })).await
+    }
+
+    /// Builds a response from the current auth state, within the response budget.
+    async fn list<A: Message + Default + 'static>(
+        &self,
+        build: impl FnOnce(&AuthStore, Option<pb::ResponseHeader>) -> Result<A, Status>,
+    ) -> Result<Response<A>, Status> {
+        let store = self.read().await?;
+        self.reads.list(store.memory_bytes(), || build(&store, self.headers.now())).await
     }
 
     pub(super) async fn role_delete(

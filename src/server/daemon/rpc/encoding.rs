@@ -17,6 +17,7 @@ use tonic::body::Body;
 use tonic::{Response, Status};
 
 use super::dispatch::ResponseStream;
+use super::memory::pressure;
 use super::protocol::{self, PREFIX_BYTES};
 use super::reads::{Frames, Reservation, SMALL_BYTES, send_encoded};
 use super::status;
@@ -51,7 +52,13 @@ impl<A: Message + Default> Outgoing<A> {
         match self {
             Outgoing::Message(message) => Ok(message),
             Outgoing::Encoded(frames) => {
-                let data: BytesMut = frames.try_collect().await?;
+                // No budget covers the copy, which the caller may keep.
+                let append = |mut data: BytesMut, frame: Bytes| {
+                    data.extend_from_slice(&frame);
+                    let fits = data.len() <= SMALL_BYTES || !pressure::is_high();
+                    std::future::ready(if fits { Ok(data) } else { Err(status::memory_pressure()) })
+                };
+                let data = frames.try_fold(BytesMut::new(), append).await?;
                 A::decode(data.get(PREFIX_BYTES..).unwrap_or_default())
                     .map_err(|_| status::broken("decoding a response"))
             }

@@ -14,27 +14,36 @@ use tonic::{Response, Status};
 
 use super::consensus::{Consensus, wrong_outcome};
 use super::dispatch::{Call, MessageError, RequestStream};
-use super::encoding::offload_if_large;
 use super::header::Headers;
 use super::quota::{self, Quota};
+use super::reads::Reads;
 use super::status;
 
 /// The renewals that one stream may have in flight. Beyond this, flow control slows the client.
 const PIPELINED_RENEWALS_MAX: usize = 4096;
+/// The memory of a listed key or lease, built and encoded, beside the key itself.
+const LISTED_BYTES: usize = 40;
 
 pub(super) struct Lease {
     headers: Headers,
     consensus: Consensus,
     quota: Quota,
+    reads: Arc<Reads>,
     ttl_min: i64,
     next_sequence: AtomicU64,
 }
 
 impl Lease {
-    pub(super) fn new(headers: Headers, consensus: Consensus, quota: Quota, election: Duration) -> Self {
+    pub(super) fn new(
+        headers: Headers,
+        consensus: Consensus,
+        quota: Quota,
+        reads: Arc<Reads>,
+        election: Duration,
+    ) -> Self {
         // Starting from the time avoids the IDs that this member generated before a restart.
         let next_sequence = AtomicU64::new(WallClock::system().micros().unsigned_abs());
-        Lease { headers, consensus, quota, ttl_min: minimum_ttl(election), next_sequence }
+        Lease { headers, consensus, quota, reads, ttl_min: minimum_ttl(election), next_sequence }
     }
 
     pub(super) async fn lease_grant(
@@ -97,18 +106,23 @@ impl Lease {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let id = LeaseId(call.message.id);
         let time = self.consensus.handle.lease_time_to_live(id).await.map_err(status::of_raft)?;
-        let keys = if call.message.keys && time.is_some() {
+        let keys = || match call.message.keys {
+            true => self.headers.state.leases().get(id).map(|lease| lease.keys()),
+            false => Some(Arc::default()),
+        };
+        if call.message.keys && time.is_some() {
             self.consensus.read_index().await?;
-            self.headers.state.leases().get(id).map(|lease| lease.keys())
-        } else {
-            Some(Arc::default())
+        }
+        // The set is not held while the call waits, because a write to the lease would have to copy it.
+        let bytes = keys().map_or(0, |keys| keys.iter().map(|key| LISTED_BYTES + key.len()).sum());
+        let build = || {
+            let (ttl, granted_ttl, keys) = match time.zip(keys()) {
+                Some((time, keys)) => (time.remaining, time.granted, keys.iter().cloned().collect()),
+                None => (-1, 0, Vec::new()),
+            };
+            Ok(pb::LeaseTimeToLiveResponse { header: self.headers.now(), id: id.0, ttl, granted_ttl, keys })
         };
-        let (ttl, granted_ttl, keys) = match time.zip(keys) {
-            Some((time, keys)) => (time.remaining, time.granted, keys.iter().cloned().collect()),
-            None => (-1, 0, Vec::new()),
-        };
-        let header = self.headers.now();
-        offload_if_large(pb::LeaseTimeToLiveResponse { header, id: id.0, ttl, granted_ttl, keys }, None)
+        self.reads.list(bytes, build).await
     }
 
     /// Lists the leases that this member has applied. As in etcd, this needs no leader.
@@ -116,8 +130,13 @@ impl Lease {
         self: Arc<Self>,
         _: Call<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let leases = self.headers.state.leases().iter().map(|(id, _)| pb::LeaseStatus { id: id.0 }).collect();
-        offload_if_large(pb::LeaseLeasesResponse { header: self.headers.now(), leases }, None)
+        let bytes = self.headers.state.leases().len() * LISTED_BYTES;
+        let build = || {
+            let leases =
+                self.headers.state.leases().iter().map(|(id, _)| pb::LeaseStatus { id: id.0 }).collect();
+            Ok(pb::LeaseLeasesResponse { header: self.headers.now(), leases })
+        };
+        self.reads.list(bytes, build).await
     }
 
     fn unused_id(&self) -> LeaseId {

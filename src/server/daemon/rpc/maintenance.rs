@@ -16,6 +16,7 @@ use super::access::Caller;
 use super::consensus::Consensus;
 use super::dispatch::{Call, ResponseStream};
 use super::header::Headers;
+use super::reads::Reads;
 use super::snapshot::Snapshots;
 use super::{answer, downgrade, status};
 
@@ -24,6 +25,7 @@ pub(super) struct Maintenance {
     pub(super) handle: Handle,
     pub(super) consensus: Consensus,
     pub(super) snapshots: Snapshots,
+    pub(super) reads: Arc<Reads>,
     /// `--quota-backend-bytes` with its default filled in.
     pub(super) quota_bytes: i64,
     pub(super) metrics: Metrics,
@@ -140,19 +142,16 @@ impl Maintenance {
     pub(super) async fn hash(self: Arc<Self>, _: Call<pb::HashRequest>) -> Result<pb::HashResponse, Status> {
         let (hash, now) = self.hash_at(Revision(0), &self.metrics.mvcc.hash).await?;
         let state = self.headers.state.clone();
-        let hash = tokio::task::spawn_blocking(move || state.hash_leases_and_auth(hash.hash)).await;
-        Ok(pb::HashResponse {
-            header: self.headers.at(now),
-            hash: hash.map_err(|_| status::broken("hashing"))?,
-        })
+        let hash = self.reads.hash(move || Ok(state.hash_leases_and_auth(hash.hash))).await?;
+        Ok(pb::HashResponse { header: self.headers.at(now), hash })
     }
 
     /// The hash, and the store's revision when it was taken.
     async fn hash_at(&self, revision: Revision, times: &Seconds) -> Result<(HashKv, Revision), Status> {
         let (store, begun) = (self.headers.state.store().clone(), Instant::now());
-        let hash = tokio::task::spawn_blocking(move || store.hash_kv(revision)).await;
+        let hash = self.reads.hash(move || store.hash_kv(revision).map_err(status::of_store)).await;
         times.observe(begun.elapsed());
-        hash.map_err(|_| status::broken("hashing"))?.map_err(status::of_store)
+        hash
     }
 
     pub(super) async fn snapshot(

@@ -103,8 +103,9 @@ impl http_body::Body for MeteredBody {
 
 /// Counts length-prefixed messages in data that may be split anywhere.
 #[derive(Default)]
-struct MessageCounter {
+pub(super) struct MessageCounter {
     prefix_read: usize,
+    is_compressed: bool,
     /// The last four prefix bytes, which are the length once the prefix is complete.
     length: u32,
     payload_left: usize,
@@ -112,19 +113,30 @@ struct MessageCounter {
 
 impl MessageCounter {
     /// Returns the number of messages that begin in `data`, and its payload bytes.
-    fn count(&mut self, mut data: &[u8]) -> (u64, u64) {
-        let (mut messages, mut bytes) = (0, 0);
+    fn count(&mut self, data: &[u8]) -> (u64, u64) {
+        let mut messages = 0;
+        let bytes = self.visit(data, |_, _| messages += 1);
+        (messages, bytes)
+    }
+
+    /// Calls `begin` with the length and the compression flag of each message that begins in `data`. Returns its
+    /// payload bytes.
+    pub(super) fn visit(&mut self, mut data: &[u8], mut begin: impl FnMut(usize, bool)) -> u64 {
+        let mut bytes = 0;
         loop {
             let payload = self.payload_left.min(data.len());
             self.payload_left -= payload;
             bytes += payload as u64;
-            let Some((byte, rest)) = data[payload..].split_first() else { return (messages, bytes) };
+            let Some((byte, rest)) = data[payload..].split_first() else { return bytes };
             data = rest;
+            if self.prefix_read == 0 {
+                self.is_compressed = *byte != 0;
+            }
             self.length = self.length << 8 | u32::from(*byte);
             self.prefix_read += 1;
             if self.prefix_read == PREFIX_BYTES {
                 (self.prefix_read, self.payload_left) = (0, self.length as usize);
-                messages += 1;
+                begin(self.payload_left, self.is_compressed);
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Adds what tonic's generated servers lack: the content type check, deadlines, metrics and grpc-go's errors.
+//! Adds what tonic's generated servers lack: the content type check, deadlines, memory budgets, metrics and
+//! grpc-go's errors.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -17,14 +18,23 @@ use tonic::codegen::BoxFuture;
 use tonic::{Code, Status};
 use tower::Service;
 
+use super::memory::{Admission, Charge, RequestMemory};
 use super::meter::{Meter, MeteredBody, MeteredCall};
-use super::uploads::Uploads;
 use super::{encoding, protocol, status};
 
 type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
 
 /// The gRPC methods by path.
 pub(crate) type MethodTable = HashMap<String, Arc<Method>>;
+
+/// Each open call of a connection holds a clone of its ticket, so the reference count is their number.
+pub(crate) type CallTicket = Arc<()>;
+
+/// What a call holds until its response ends.
+struct Held {
+    charge: Option<Charge>,
+    _ticket: Option<CallTicket>,
+}
 
 /// Builds a router with one route per gRPC method.
 pub(super) struct Routes {
@@ -33,7 +43,7 @@ pub(super) struct Routes {
     /// The size limit for a client's message.
     pub(super) message_bytes_max: usize,
     /// `None` without a memory limit.
-    pub(super) uploads: Option<Arc<Uploads>>,
+    pub(super) memory: Option<Arc<RequestMemory>>,
 }
 
 impl Routes {
@@ -44,14 +54,14 @@ impl Routes {
     {
         let meter = Arc::new(Meter::new(&self.metrics, kind, service, method));
         let server = Box::new(move |request| server.clone().call(request));
-        let uploads = self.uploads.clone().filter(|_| matches!(method, "Put" | "Txn"));
+        let admission = self.memory.clone().map(|memory| Admission::new(memory, method, kind));
         self.methods
-            .insert(format!("/{service}/{method}"), Arc::new(Method { kind, meter, uploads, server }));
+            .insert(format!("/{service}/{method}"), Arc::new(Method { kind, meter, admission, server }));
     }
 
     pub(super) fn router(&self) -> Router {
         self.methods.clone().into_iter().fold(Router::new(), |router, (path, method)| {
-            router.route_service(&path, tower::service_fn(move |request| method.clone().serve(request)))
+            router.route_service(&path, tower::service_fn(move |request| method.clone().serve(request, None)))
         })
     }
 }
@@ -59,26 +69,29 @@ impl Routes {
 pub(crate) struct Method {
     kind: RpcKind,
     meter: Arc<Meter>,
-    uploads: Option<Arc<Uploads>>,
+    admission: Option<Admission>,
     server: Box<dyn Fn(Request<MeteredBody>) -> ServerFuture + Send + Sync>,
 }
 
 impl Method {
+    /// Serves a call, and holds `ticket` until its response ends.
     pub(crate) async fn serve(
         self: Arc<Self>,
         mut request: Request<Body>,
+        ticket: Option<CallTicket>,
     ) -> Result<Response<Body>, Infallible> {
         if !protocol::is_grpc(&request) {
             return Ok(protocol::reject(&request));
         }
         let call = self.meter.clone().start();
+        let mut held = Held { charge: None, _ticket: ticket };
         let deadline = match protocol::timeout(request.headers()) {
             Ok(timeout) => timeout.and_then(|timeout| call.started.checked_add(timeout)).map(Instant::from),
-            Err(status) => return Ok(self.respond(call, None, status.into_http())),
+            Err(status) => return Ok(self.respond(call, held, None, status.into_http())),
         };
         let response = async {
-            let admitted = match &self.uploads {
-                Some(uploads) => uploads.admit(request.body_mut()).await,
+            let admitted = match &self.admission {
+                Some(admission) => admission.admit(request.body_mut(), &mut held.charge).await.map(Some),
                 None => Ok(None),
             };
             match admitted {
@@ -93,12 +106,13 @@ impl Method {
             None => response.await,
         };
         let response = encoding::prepare_body(response);
-        Ok(self.respond(call, deadline, response))
+        Ok(self.respond(call, held, deadline, response))
     }
 
     fn respond(
         &self,
         mut call: MeteredCall,
+        held: Held,
         deadline: Option<Instant>,
         mut response: Response<tonic::body::Body>,
     ) -> Response<Body> {
@@ -112,7 +126,7 @@ impl Method {
         } else {
             deadline.map(|deadline| Box::pin(sleep_until(deadline)))
         };
-        response.map(|body| Body::new(ResponseBody { body, call, expiry }))
+        response.map(|body| Body::new(ResponseBody { body, call, expiry, _held: held }))
     }
 }
 
@@ -131,6 +145,7 @@ struct ResponseBody {
     body: tonic::body::Body,
     call: MeteredCall,
     expiry: Option<Pin<Box<Sleep>>>,
+    _held: Held,
 }
 
 impl http_body::Body for ResponseBody {

@@ -21,6 +21,7 @@ mod health;
 mod kv;
 mod lease;
 mod maintenance;
+mod memory;
 mod meter;
 mod methods;
 mod middleware;
@@ -34,7 +35,6 @@ mod snapshot;
 mod standby;
 mod standby_gate;
 mod status;
-mod uploads;
 mod watch;
 
 #[cfg(test)]
@@ -68,16 +68,16 @@ use self::health::Health;
 use self::kv::Kv;
 use self::lease::Lease;
 use self::maintenance::Maintenance;
-pub(crate) use self::middleware::MethodTable;
+use self::memory::RequestMemory;
+pub(crate) use self::memory::{connections_max, pressure, stream_window_bytes, unmetered_bytes_max};
 use self::middleware::Routes;
+pub(crate) use self::middleware::{CallTicket, MethodTable};
 use self::quota::Quota;
 pub(crate) use self::reads::FRAME_BYTES;
 use self::reads::Reads;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
 use self::standby_gate::{Availability, StandbyGate};
-use self::uploads::Uploads;
-pub(crate) use self::uploads::stream_window_bytes;
 use self::watch::Watch;
 
 /// gRPC's own part of a message that may come in, above the request itself.
@@ -135,7 +135,7 @@ pub struct Limits {
     pub quota_bytes: i64,
     /// `--max-concurrent-streams`, which also limits the gateway's calls. Zero means no limit.
     pub streams_max: u32,
-    /// The member's memory limit, of which responses and watch queues get fixed shares.
+    /// The member's memory limit, of which requests, responses and watchers get fixed shares.
     pub memory_bytes: Option<u64>,
 }
 
@@ -156,12 +156,13 @@ impl Services {
     #[doc(hidden)]
     pub fn routers(self) -> Routers {
         let message_bytes_max = self.limits.message_bytes_max();
-        let uploads = self.limits.memory_bytes.map(|bytes| Arc::new(Uploads::new(bytes, message_bytes_max)));
+        let memory = RequestMemory::new(&self.limits);
         let mut routes =
-            Routes { methods: MethodTable::new(), metrics: self.metrics.clone(), message_bytes_max, uploads };
+            Routes { methods: MethodTable::new(), metrics: self.metrics.clone(), message_bytes_max, memory };
         let dispatcher = self.start_dispatcher();
-        self.register_data_services(&mut routes, &dispatcher);
-        self.register_admin_services(&mut routes, &dispatcher);
+        let reads = Reads::new(self.state.store().clone(), &self.limits);
+        self.register_data_services(&mut routes, &dispatcher, reads.clone());
+        self.register_admin_services(&mut routes, &dispatcher, reads);
         let grpc = routes.router().route("/{service}/{method}", any(unknown));
         let gateway = if self.gateway { self.gateway_routes(grpc.clone()) } else { Router::new() };
         Routers { grpc, methods: routes.methods, gateway }
@@ -199,7 +200,7 @@ impl Services {
         })
     }
 
-    fn register_data_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) {
+    fn register_data_services(&self, routes: &mut Routes, dispatcher: &Dispatcher, reads: Arc<Reads>) {
         let limits = &self.limits;
         let quota = Quota {
             me: self.me,
@@ -207,7 +208,6 @@ impl Services {
             state: self.state.clone(),
             bytes: u64::try_from(limits.quota_bytes).ok(),
         };
-        let reads = Reads::new(self.state.store().clone(), limits);
         self.standby(reads.clone()).register(routes, dispatcher);
         let kv = Kv::new(
             self.headers(),
@@ -220,7 +220,8 @@ impl Services {
         let watch = Watch {
             headers: self.headers(),
             hub: self.configured_hub(),
-            reads,
+            reads: reads.clone(),
+            watcher_bytes_max: limits.watcher_bytes(),
             clock: self.clock.clone(),
             progress_interval: limits.progress_interval,
             message_bytes_max: limits.message_bytes_max(),
@@ -230,7 +231,7 @@ impl Services {
             dispatcher: dispatcher.clone(),
             headers: self.headers(),
             kv: Arc::new(kv),
-            lease: Arc::new(Lease::new(self.headers(), self.consensus(), quota, limits.election)),
+            lease: Arc::new(Lease::new(self.headers(), self.consensus(), quota, reads, limits.election)),
             watch: Arc::new(watch),
             clock: self.clock.clone(),
             draining: self.draining.clone(),
@@ -254,7 +255,7 @@ impl Services {
         self.hub.clone()
     }
 
-    fn register_admin_services(&self, routes: &mut Routes, dispatcher: &Dispatcher) {
+    fn register_admin_services(&self, routes: &mut Routes, dispatcher: &Dispatcher, reads: Arc<Reads>) {
         let cluster = Cluster {
             headers: self.headers(),
             handle: self.handle.clone(),
@@ -272,11 +273,16 @@ impl Services {
                 self.metrics.clone(),
                 self.draining.clone(),
             ),
+            reads: reads.clone(),
             quota_bytes: self.limits.quota_bytes,
             metrics: self.metrics.clone(),
         };
-        let auth =
-            Auth { access: dispatcher.access.clone(), headers: self.headers(), consensus: self.consensus() };
+        let auth = Auth {
+            access: dispatcher.access.clone(),
+            headers: self.headers(),
+            consensus: self.consensus(),
+            reads,
+        };
         Arc::new(cluster).register(routes, dispatcher);
         Arc::new(maintenance).register(routes, dispatcher);
         Arc::new(auth).register(routes, dispatcher);
@@ -290,6 +296,8 @@ impl Services {
             message_bytes_max: self.limits.message_bytes_max(),
             calls_max: self.limits.streams_max,
             memory_bytes: self.limits.gateway_bytes(),
+            uploads: self.limits.json_uploads(),
+            websocket_bytes_max: unmetered_bytes_max(self.limits.memory_bytes) as usize,
             draining: self.draining,
             rejects_common_name: Arc::new(move || client_cert_auth && state.auth().is_enabled()),
         };

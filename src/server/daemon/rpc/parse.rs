@@ -122,14 +122,15 @@ pub(super) fn txn_is_serializable(txn: &TxnOp) -> bool {
     txn.success.iter().chain(&txn.failure).all(local)
 }
 
-/// An empty key is the lowest one, one zero byte.
+/// An empty key means the lowest one. The keys are copied, because a slice would keep the stream's buffer in memory.
 pub(super) fn watch_create(request: pb::WatchCreateRequest) -> watch::Create {
     use pb::watch_create_request::FilterType;
-    let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key };
+    let key =
+        if request.key.is_empty() { Bytes::from_static(&[0]) } else { Bytes::copy_from_slice(&request.key) };
     let has = |filter: FilterType| request.filters.contains(&(filter as i32));
     watch::Create {
         id: watch::WatchId(request.watch_id),
-        range: KeyRange::of(key, request.range_end),
+        range: KeyRange::of(key, Bytes::copy_from_slice(&request.range_end)),
         start: Revision(request.start_revision),
         filters: watch::Filters { no_put: has(FilterType::Noput), no_delete: has(FilterType::Nodelete) },
         prev_kv: request.prev_kv,

@@ -48,6 +48,40 @@ pub(super) fn too_large(bytes: usize, max: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({bytes} vs. {max})"))
 }
 
+pub(super) fn too_many_requests() -> Status {
+    of_raft(raft::Error::TooManyRequests)
+}
+
+/// A request that this member's memory limit does not allow.
+fn memory_limit(what: &str, advice: &str) -> Status {
+    Status::resource_exhausted(format!("{MEMORY_LIMIT} {what}; {advice}, or raise the limit"))
+}
+
+const MEMORY_LIMIT: &str = "kvorum: this member's memory limit allows";
+
+pub(super) fn is_memory_limit(status: &Status) -> bool {
+    status.message().starts_with(MEMORY_LIMIT)
+}
+
+pub(super) fn too_many_streams() -> Status {
+    memory_limit("no more watch streams, locks or elections", "close some, use another member")
+}
+
+pub(super) fn stream_message_too_large() -> Status {
+    memory_limit("no message of this size on a stream now", "use shorter keys")
+}
+
+pub(super) fn too_many_elements(count: usize, allowed: usize) -> Status {
+    memory_limit(
+        &format!("{allowed} operations or list items in a request, but this one has {count}"),
+        "split it",
+    )
+}
+
+pub(super) fn memory_pressure() -> Status {
+    memory_limit("no response of this size now", "retry later")
+}
+
 pub(super) fn not_yet_listed() -> Status {
     Status::unavailable("etcdserver: member has joined but has not applied its membership entry yet")
 }
@@ -180,9 +214,10 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
             etcdserver(Code::Unknown, "request timed out, leader transfer took too long")
         }
         raft::Error::Stopped => stopped(),
-        raft::Error::MemoryExceeded { .. } | raft::Error::DeleteTooLarge { .. } => {
-            Status::resource_exhausted(error.to_string())
-        }
+        raft::Error::MemoryExceeded { .. }
+        | raft::Error::DeleteTooLarge { .. }
+        | raft::Error::TooManyTombstones
+        | raft::Error::CopyTooLarge { .. } => Status::resource_exhausted(error.to_string()),
         raft::Error::FeatureLevelTooLow { .. } => Status::failed_precondition(error.to_string()),
     }
 }

@@ -46,17 +46,20 @@ pub(super) struct Watch {
     pub(super) progress_interval: Duration,
     /// Largest message of a client, and of a fragment to it.
     pub(super) message_bytes_max: usize,
+    /// The memory that all watchers may take.
+    pub(super) watcher_bytes_max: usize,
     pub(super) sent_events: IntCounter,
 }
 
 impl Watch {
     pub(super) fn watch(self: Arc<Self>, call: Call<RequestStream<pb::WatchRequest>>) -> Responses {
         let mut responses = self.open();
-        responses.reader = Some(tokio::spawn(read(call.message, responses.requests.clone())).abort_handle());
+        let reader = read(call.message, responses.requests.clone(), self.watcher_bytes_max);
+        responses.reader = Some(tokio::spawn(reader).abort_handle());
         responses
     }
 
-    /// Opens a stream with a single watcher.
+    /// Opens a stream with a single watcher, which the budget for calls has admitted.
     pub(super) fn watch_one(self: &Arc<Self>, call: Call<pb::WatchCreateRequest>) -> Responses {
         let responses = self.open();
         responses.requests.create(parse::watch_create(call.message));
@@ -110,6 +113,7 @@ impl Watch {
                     CloseReason::Stopped => status::stopped(),
                     CloseReason::Unreadable => Status::internal("grpc: error unmarshalling request"),
                     CloseReason::Storage => status::of_store(mvcc::Error::Storage),
+                    CloseReason::MemoryLimit => status::stream_message_too_large(),
                     CloseReason::ImportRestarted => status::import_restarted(Code::Aborted),
                 });
             }
@@ -168,7 +172,7 @@ fn denial_reason(status: &Status) -> Refused {
 }
 
 /// Handles requests until the client closes its side of the stream. Its watchers continue after that.
-async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests) {
+async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests, watcher_bytes_max: usize) {
     use pb::watch_request::RequestUnion;
     loop {
         std::future::poll_fn(|context| requests.poll_ready(context)).await;
@@ -179,13 +183,18 @@ async fn read(mut messages: RequestStream<pb::WatchRequest>, requests: Requests)
                 requests.refuse(denial_reason(&status));
                 continue;
             }
+            Some(Err(MessageError::Unreadable(error))) if status::is_memory_limit(&error) => {
+                return requests.close(CloseReason::MemoryLimit);
+            }
             Some(Err(MessageError::Unreadable(error))) => {
                 tracing::debug!(%error, "failed to read from watch stream");
                 return requests.close(CloseReason::Unreadable);
             }
         };
         match request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => requests.create(parse::watch_create(create)),
+            Some(RequestUnion::CreateRequest(create)) => {
+                requests.create_within(parse::watch_create(create), watcher_bytes_max)
+            }
             Some(RequestUnion::CancelRequest(cancel)) => requests.cancel(WatchId(cancel.watch_id)),
             Some(RequestUnion::ProgressRequest(_)) => requests.progress(),
             None => tracing::debug!("ignored empty watch request"),

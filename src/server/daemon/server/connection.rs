@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use kvorum_tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
+
+use super::overload::Client;
 
 /// hyper reads up to this many bytes, without a timeout, to choose between HTTP/1 and HTTP/2.
 const HTTP2_PREFACE_BYTES: usize = 24;
@@ -35,15 +38,31 @@ pub(super) struct Connection {
     deadline: Option<Pin<Box<Sleep>>>,
     unanswered: Unanswered,
     grace: Option<Pin<Box<Sleep>>>,
-    /// It is held here so that a WebSocket still counts against the connection limit.
-    _permit: OwnedSemaphorePermit,
+    /// It is held here so that a WebSocket still counts against the connection limit, and can be shed.
+    slot: ConnectionSlot,
+}
+
+/// A connection's place in its pool.
+pub(super) struct ConnectionSlot {
+    pub(super) _permit: OwnedSemaphorePermit,
+    /// `None` if the connection is never shed.
+    pub(super) client: Option<Arc<Client>>,
+}
+
+impl ConnectionSlot {
+    fn check<T>(&self, cx: &Context<'_>, io: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        match &self.client {
+            Some(client) => client.check(cx, io),
+            None => io,
+        }
+    }
 }
 
 impl Connection {
     pub(super) fn new(
         stream: Stream,
         received: Bytes,
-        permit: OwnedSemaphorePermit,
+        slot: ConnectionSlot,
         timeout: Duration,
     ) -> Connection {
         let deadline = Some(Box::pin(sleep(timeout)));
@@ -54,7 +73,7 @@ impl Connection {
             deadline,
             unanswered: Unanswered::Nothing,
             grace: None,
-            _permit: permit,
+            slot,
         }
     }
 
@@ -87,6 +106,7 @@ impl AsyncRead for Connection {
         let this = self.get_mut();
         let filled = buf.filled().len();
         let read = this.poll_with_grace(cx, buf);
+        let read = this.slot.check(cx, read);
         let Some(deadline) = &mut this.deadline else { return read };
         if read.is_pending() {
             return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
@@ -102,7 +122,8 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.unanswered = Unanswered::Nothing;
-        Pin::new(&mut self.stream).poll_write(cx, buf)
+        let written = Pin::new(&mut self.stream).poll_write(cx, buf);
+        self.slot.check(cx, written)
     }
 
     fn poll_write_vectored(
@@ -111,7 +132,8 @@ impl AsyncWrite for Connection {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.unanswered = Unanswered::Nothing;
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
+        self.slot.check(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -119,7 +141,8 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.slot.check(cx, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

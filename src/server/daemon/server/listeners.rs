@@ -21,6 +21,7 @@ use super::facts::Running;
 use super::handshake::{HandshakeLimits, Handshakes, Security};
 use super::member::Member;
 use super::memory_limit::is_machine_size;
+use super::overload::Clients;
 use super::peer_port::PeerPort;
 use super::peer_san::SanVerifier;
 use super::port::{self, Http, Pool, Stage, Versions};
@@ -81,7 +82,7 @@ impl Ports {
             config.auth.attach_credential_check(founding.client_routes()).merge(tls.digest_route());
         let before = Before::of(founding, state_routes.clone(), &facts, metrics);
         let mut ports = Self {
-            clients: Pool::new(budget.clients),
+            clients: client_pool(config, budget),
             peers: Pool::new(budget.auxiliary),
             probes: Pool::new(budget.auxiliary),
             client: Stage::new(before.client.clone(), Versions::Http1Only),
@@ -239,10 +240,20 @@ fn request_memory_bytes(config: &Config) -> Option<u64> {
     config.memory_bytes.filter(|bytes| !is_machine_size(*bytes))
 }
 
+fn client_pool(config: &Config, budget: Budget) -> Pool {
+    let memory_bytes = request_memory_bytes(config);
+    let clients = memory_bytes.and_then(|bytes| {
+        let warn =
+            |error: &io::Error| tracing::warn!(%error, "cannot watch this process's memory; mount /proc");
+        Clients::watch(bytes).inspect_err(warn).ok()
+    });
+    Pool { clients, ..Pool::new(budget.clients.min(rpc::connections_max(memory_bytes))) }
+}
+
 fn http_options(config: &Config) -> Http {
     Http {
         streams_max: config.max_concurrent_streams,
-        stream_window_bytes: rpc::stream_window_bytes(request_memory_bytes(config)),
+        memory_bytes: request_memory_bytes(config),
         keepalive: config.keepalive,
         header_timeout: HEADER_TIMEOUT,
     }

@@ -23,6 +23,9 @@ use super::facts::count_events;
 use super::run::{Ended, Error};
 use super::{compactor, publish, systemd};
 
+/// The events of one write may take this part of the memory limit.
+const EVENT_MEMORY_DIVISOR: u64 = 128;
+
 /// Why a member stops serving.
 #[derive(Debug)]
 pub(super) enum Waited {
@@ -69,6 +72,11 @@ impl Member {
             .map_err(Error::Thread)?;
         let hub = Hub::new(state.store().clone());
         let (watchers, written) = (hub.clone(), metrics.clone());
+        if let Some(bytes) = config.memory_bytes {
+            let written = metrics.clone();
+            let bytes = usize::try_from(bytes / EVENT_MEMORY_DIVISOR).unwrap_or(usize::MAX);
+            state.store().limit_events(bytes, move |events| count_events(&written, events));
+        }
         let raft = raft::start(raft::Start {
             me: identity.me,
             cluster: identity.cluster,

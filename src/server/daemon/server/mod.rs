@@ -27,6 +27,7 @@ mod hold;
 mod listeners;
 mod member;
 mod memory_limit;
+mod overload;
 mod peer_port;
 mod peer_san;
 mod port;

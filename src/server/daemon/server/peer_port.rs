@@ -53,8 +53,8 @@ impl PeerPort {
                     raft.serve_peer_stream(stream);
                 }
             }
-            Some(Accepted::Http(stream)) => match self.pool.permits.try_acquire_owned() {
-                Ok(permit) => serve_connection(stream, permit, self.stage, self.http).await,
+            Some(Accepted::Http(stream)) => match self.pool.permits.clone().try_acquire_owned() {
+                Ok(permit) => serve_connection(stream, self.pool.slot(permit), self.stage, self.http).await,
                 Err(_) => tracing::debug!("too many HTTP connections on the peer port"),
             },
             None => {}

@@ -21,12 +21,13 @@ use tokio_util::task::TaskTracker;
 
 use super::coalesce;
 use super::config::Keepalive;
-use super::connection::Connection;
+use super::connection::{Connection, ConnectionSlot};
 use super::handshake::Handshakes;
+use super::overload::Clients;
 use super::socket::Listener;
 use super::unread_body::drain_on_drop;
 use super::{header_trace, hold};
-use crate::rpc::MethodTable;
+use crate::rpc::{self, MethodTable};
 
 /// Above h2's default: it charges unread small frames against half of this window, and a client that
 /// opens thousands of watches on one stream sends many (h2 0.4.16 and later).
@@ -35,6 +36,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const METADATA_BYTES_MAX: u32 = 16 << 20;
 /// hyper's default is 100, and etcd limits only their size.
 const HTTP1_HEADERS_MAX: usize = 1000;
+/// hyper's default. A connection keeps its read buffer, which also limits the size of its headers.
+const HTTP1_BUFFER_BYTES_MAX: usize = 408 << 10;
 /// Calls that a client may cancel while the server is stalled. Beyond this, h2 closes the connection.
 const CANCELLED_CALLS_MAX: usize = 65_536;
 const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -44,7 +47,8 @@ const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Http {
     /// Zero means no limit.
     pub(super) streams_max: u32,
-    pub(super) stream_window_bytes: u32,
+    /// The memory limit, which sizes the buffers.
+    pub(super) memory_bytes: Option<u64>,
     pub(super) keepalive: Keepalive,
     /// The time for sending the HTTP/2 preface, or the headers of each HTTP/1 request.
     pub(super) header_timeout: Duration,
@@ -129,12 +133,18 @@ pub(super) struct Pool {
     pub(super) permits: Arc<Semaphore>,
     pub(super) stop: CancellationToken,
     pub(super) tracker: TaskTracker,
+    /// Set if connections are closed when memory runs out.
+    pub(super) clients: Option<Arc<Clients>>,
 }
 
 impl Pool {
     pub(super) fn new(limit: usize) -> Pool {
         let permits = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
-        Pool { permits, stop: CancellationToken::new(), tracker: TaskTracker::new() }
+        Pool { permits, stop: CancellationToken::new(), tracker: TaskTracker::new(), clients: None }
+    }
+
+    pub(super) fn slot(&self, permit: OwnedSemaphorePermit) -> ConnectionSlot {
+        ConnectionSlot { _permit: permit, client: self.clients.as_ref().map(|clients| clients.add()) }
     }
 
     /// Closes the listeners and waits for the connections to finish their requests.
@@ -164,12 +174,13 @@ pub(super) async fn serve(
                 tracing::warn!(
                     address = listener.address(),
                     connections = pool.tracker.len(),
-                    "connection limit reached; close idle clients or raise the file descriptor limit"
+                    "connection limit reached; close idle clients or raise the file descriptor limit or the memory limit"
                 );
             }
             let Ok(permit) = pool.permits.clone().acquire_owned().await else { return };
+            let place = pool.slot(permit);
             if handshakes.is_plain_only() {
-                pool.tracker.spawn(serve_connection(socket.into(), permit, stage.clone(), http));
+                pool.tracker.spawn(serve_connection(socket.into(), place, stage.clone(), http));
                 continue;
             }
             let slot = handshakes.reserve(&socket).await;
@@ -177,7 +188,7 @@ pub(super) async fn serve(
             pool.tracker.spawn(async move {
                 let handshake = handshakes.supervise(slot, handshakes.negotiate(socket, stage.protocols()));
                 if let Some(Some(stream)) = stop.run_until_cancelled(handshake).await {
-                    serve_connection(stream, permit, stage, http).await;
+                    serve_connection(stream, place, stage, http).await;
                 }
             });
         }
@@ -187,12 +198,7 @@ pub(super) async fn serve(
 }
 
 /// Serves one connection until its stage ends. The first bytes select HTTP/1 or HTTP/2.
-pub(super) async fn serve_connection(
-    mut stream: Stream,
-    permit: OwnedSemaphorePermit,
-    stage: Stage,
-    http: Http,
-) {
+pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, stage: Stage, http: Http) {
     let current = stage.0.load_full();
     let mut received = Bytes::new();
     if let Some(ready) = current.ready.as_ref().filter(|ready| !ready.is_cancelled()) {
@@ -203,7 +209,7 @@ pub(super) async fn serve_connection(
     let is_tls = stream.is_tls();
     let identity = stream.peer_names().map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
-    let methods = current.methods.clone();
+    let (methods, client) = (current.methods.clone(), slot.client.clone());
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         header_trace::trace(&request);
         if is_tls {
@@ -214,11 +220,14 @@ pub(super) async fn serve_connection(
         }
         let request = drain_on_drop(request);
         match methods.get(request.uri().path()) {
-            Some(method) => Box::pin(method.clone().serve(request)).left_future(),
+            Some(method) => {
+                let ticket = client.as_ref().map(|client| client.ticket.clone());
+                Box::pin(method.clone().serve(request, ticket)).left_future()
+            }
             None => Box::pin(routes.call(request)).right_future(),
         }
     });
-    let (stream, output) = coalesce::wrap(Connection::new(stream, received, permit, http.header_timeout));
+    let (stream, output) = coalesce::wrap(Connection::new(stream, received, slot, http.header_timeout));
     let io = TokioIo::new(stream);
     let ended = match current.versions {
         // `serve_connection_with_upgrades` would ignore `http1_only`.
@@ -253,15 +262,16 @@ async fn drive<C: Future>(
 }
 
 fn builder(http: Http) -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
+    let (mut builder, window_bytes) =
+        (Builder::new(TokioExecutor::new()), rpc::stream_window_bytes(http.memory_bytes));
     builder
         .http2()
         .timer(TokioTimer::new())
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .initial_stream_window_size(http.stream_window_bytes)
-        .max_send_buf_size(crate::rpc::FRAME_BYTES)
+        .initial_stream_window_size(window_bytes)
+        .max_send_buf_size(rpc::FRAME_BYTES)
         .max_concurrent_streams((http.streams_max > 0).then_some(http.streams_max))
-        .max_header_list_size(METADATA_BYTES_MAX)
+        .max_header_list_size(METADATA_BYTES_MAX.min(rpc::unmetered_bytes_max(http.memory_bytes)))
         .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
         // h2 counts these over the connection's lifetime, so a long-lived client would reach any limit.
         .max_local_error_reset_streams(None)
@@ -271,6 +281,7 @@ fn builder(http: Http) -> Builder<TokioExecutor> {
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(http.header_timeout)
+        .max_buf_size(HTTP1_BUFFER_BYTES_MAX.min(window_bytes as usize))
         .max_headers(HTTP1_HEADERS_MAX);
     builder
 }
@@ -285,19 +296,15 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_does_not_finish_its_headers_is_disconnected() {
         let keepalive = Keepalive { interval: None, timeout: Duration::from_secs(20) };
-        let http = Http {
-            streams_max: 0,
-            stream_window_bytes: 1 << 20,
-            keepalive,
-            header_timeout: Duration::from_millis(20),
-        };
+        let http =
+            Http { streams_max: 0, memory_bytes: None, keepalive, header_timeout: Duration::from_millis(20) };
         let pool = Pool::new(1);
         for sent in ["", "PRI * HTTP/2.0\r\n", "GET /health HTTP/1.1\r\nHost: localhost\r\nAccept:"] {
             let (mut client, server) = UnixStream::pair().unwrap();
             client.write_all(sent.as_bytes()).await.unwrap();
-            let permit = pool.permits.clone().try_acquire_owned().unwrap();
+            let slot = pool.slot(pool.permits.clone().try_acquire_owned().unwrap());
             let served =
-                serve_connection(server.into(), permit, Stage::new(Router::new(), Versions::Any), http);
+                serve_connection(server.into(), slot, Stage::new(Router::new(), Versions::Any), http);
             assert!(tokio::time::timeout(Duration::from_secs(20), served).await.is_ok(), "{sent:?}");
         }
     }

@@ -12,6 +12,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, Method, Request, Uri, Version};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
@@ -22,7 +23,9 @@ use super::split::Splitter;
 use super::table::Route;
 use super::{Options, decode};
 use crate::rpc::encoding::KeyCount;
+use crate::rpc::memory::{self, Uploads};
 use crate::rpc::reads::{Budget, RESPONSE_STALL_TIMEOUT, Reservation, SMALL_BYTES};
+use crate::rpc::status;
 
 /// Larger messages are converted on the blocking pool.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -30,6 +33,8 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 const CONVERSIONS_MAX: usize = 4;
 /// If more input follows a unary request, the connection is closed instead of reused.
 const DISCARD_BYTES_MAX: usize = 16 << 20;
+/// A request is in memory as text, as its strings and as protobuf.
+const REQUEST_COPIES: usize = 3;
 /// The memory of a decoded key-value, without its data.
 const DECODED_KEY_BYTES: usize = 768;
 /// JSON that the HTTP server has queued cannot be evicted, so the wait for its memory is limited.
@@ -58,8 +63,15 @@ impl Gateway {
         self.options.message_bytes_max.saturating_mul(2)
     }
 
-    pub(super) fn input(&self, route: &'static Route, chunks: Chunks) -> Input {
-        Input { route, chunks: chunks.fuse(), splitter: Splitter::new(self.json_bytes_max()) }
+    /// `length` is the size of the whole input, if it is known.
+    pub(super) fn input(&self, route: &'static Route, chunks: Chunks, length: Option<usize>) -> Input {
+        Input {
+            route,
+            chunks: chunks.fuse(),
+            splitter: Splitter::new(self.json_bytes_max()),
+            uploads: self.options.uploads.clone(),
+            object_bytes_max: length.unwrap_or(usize::MAX).min(self.json_bytes_max()),
+        }
     }
 
     /// Starts a call. Dropping the future or the reply cancels it.
@@ -122,18 +134,52 @@ pub(super) struct Input {
     route: &'static Route,
     chunks: stream::Fuse<Chunks>,
     splitter: Splitter,
+    uploads: Option<Arc<Uploads>>,
+    object_bytes_max: usize,
+}
+
+/// The right to read the rest of a large object.
+struct Upload {
+    permit: OwnedSemaphorePermit,
+    deadline: Instant,
 }
 
 impl Input {
-    /// Reads the next JSON object and returns it as a gRPC frame.
+    /// Reads the next JSON object and returns it as a gRPC frame. A large frame holds its memory until it is dropped.
     pub(super) async fn next_frame(&mut self) -> Result<Option<Bytes>, Status> {
+        let mut upload = None;
+        let Some(json) =
+            self.next_object(&mut upload).await.inspect_err(|_| self.splitter = Splitter::default())?
+        else {
+            return Ok(None);
+        };
+        let descriptor = self.route.method.input();
+        let convert = convert(json.len(), move || {
+            let data = decode::frame(descriptor, &json)?;
+            Ok(Bytes::from_owner(Reserved { data, _memory: upload.map(|upload| upload.permit) }))
+        });
+        convert.await.map(Some)
+    }
+
+    async fn next_object(&mut self, upload: &mut Option<Upload>) -> Result<Option<Bytes>, Status> {
         loop {
             tokio::task::consume_budget().await;
             if let Some(json) = self.splitter.next_object()? {
-                let descriptor = self.route.method.input();
-                return convert(json.len(), move || decode::frame(descriptor, &json)).await.map(Some);
+                return Ok(Some(json));
             }
-            match self.chunks.next().await {
+            if let Some(uploads) = &self.uploads
+                && upload.is_none()
+                && self.splitter.buffered_bytes() > memory::SMALL_BYTES
+            {
+                let bytes = self.object_bytes_max;
+                let permit = uploads.reserve(bytes, bytes.saturating_mul(REQUEST_COPIES)).await?;
+                *upload = Some(Upload { permit, deadline: Instant::now() + memory::TIMEOUT });
+            }
+            let chunk = match upload {
+                Some(upload) => timeout_at(upload.deadline, self.chunks.next()).await,
+                None => Ok(self.chunks.next().await),
+            };
+            match chunk.map_err(|_| status::of_raft(kvorum_raft::Error::Timeout))? {
                 Some(Ok(chunk)) => self.splitter.push(&chunk),
                 Some(Err(error)) => {
                     return Err(Status::cancelled(format!("cannot read the request: {error}")));
@@ -236,7 +282,7 @@ impl Messages {
         convert(length, move || {
             let text = encode::message(&route.method, message)?;
             reservation.shrink_to(text.len());
-            Ok(Some(Bytes::from_owner(Json { text, _reservation: reservation })))
+            Ok(Some(Bytes::from_owner(Reserved { data: text.into_bytes(), _memory: reservation })))
         })
         .await
     }
@@ -253,14 +299,14 @@ impl Messages {
     }
 }
 
-/// A response that holds its reservation until it has been written to the socket.
-struct Json {
-    text: String,
-    _reservation: Reservation,
+/// Data that holds its share of a budget until it has been decoded or written to the socket.
+struct Reserved<M> {
+    data: Vec<u8>,
+    _memory: M,
 }
 
-impl AsRef<[u8]> for Json {
+impl<M> AsRef<[u8]> for Reserved<M> {
     fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
+        &self.data
     }
 }

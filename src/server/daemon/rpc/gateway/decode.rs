@@ -1,5 +1,7 @@
 //! Converts a JSON request to protobuf, accepting the same forms as etcd.
 //!
+//! Fields are encoded as they are parsed, because a tree of values would take fifty times the size of the request.
+//!
 //! prost-reflect's own deserializer does not fit. It accepts duplicate fields, rounds 64-bit IDs that have a
 //! fraction or exponent, rejects line breaks in base64, and does not name the field in its errors.
 
@@ -7,48 +9,48 @@ use std::fmt;
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
-use bytes::{BufMut, Bytes};
-use prost::Message;
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost::encoding::{bytes, uint64};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use tonic::Status;
 
+use crate::rpc::protocol::PREFIX_BYTES;
+
 /// Returns the gRPC frame for one JSON object.
-pub(super) fn frame(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
-    let message =
+pub(super) fn frame(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Status> {
+    let mut frame =
         parse(descriptor, json).map_err(|error| Status::invalid_argument(format!("{error:.512}")))?;
-    let length = u32::try_from(message.encoded_len())
+    let length = u32::try_from(frame.len() - PREFIX_BYTES)
         .map_err(|_| Status::resource_exhausted("request is larger than 4 GiB; send less data"))?;
-    let mut frame = Vec::with_capacity(5 + length as usize);
-    frame.put_u8(0);
-    frame.put_u32(length);
-    message.encode(&mut frame).expect("a vector grows as needed");
-    Ok(frame.into())
+    frame[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(frame)
 }
 
-fn parse(descriptor: MessageDescriptor, json: &[u8]) -> Result<DynamicMessage, String> {
+/// Returns the encoded message after an empty prefix.
+fn parse(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, String> {
     let json = str::from_utf8(json).map_err(|error| format!("{error}; encode binary data in base64"))?;
-    let visitor = Object { descriptor, name: "the request" };
+    let visitor = Object { descriptor, name: "the request", out: vec![0; PREFIX_BYTES] };
     serde_json::Deserializer::from_str(json).deserialize_map(visitor).map_err(|error| error.to_string())
 }
 
-/// A message. Fields have their proto or camelCase name, and unknown ones are ignored.
+/// A message, which is appended to `out`. Fields have their proto or camelCase name, and unknown ones are ignored.
 struct Object<'a> {
     descriptor: MessageDescriptor,
     name: &'a str,
+    out: Vec<u8>,
 }
 
 impl<'de> Visitor<'de> for Object<'_> {
-    type Value = DynamicMessage;
+    type Value = Vec<u8>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         write!(formatter, "an object for {}", self.name)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<DynamicMessage, A::Error> {
-        let (mut message, mut seen) = (DynamicMessage::new(self.descriptor.clone()), Vec::new());
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Vec<u8>, A::Error> {
+        let (mut seen, mut set) = (Vec::new(), Vec::new());
         while let Some(name) = map.next_key::<String>()? {
             let field = self.descriptor.get_field_by_name(&name);
             let Some(field) = field.or_else(|| self.descriptor.get_field_by_json_name(&name)) else {
@@ -59,75 +61,92 @@ impl<'de> Visitor<'de> for Object<'_> {
                 return Err(Error::custom(format!("duplicate field {name:?}; set it once")));
             }
             seen.push(field.number());
-            let Some(value) = map.next_value_seed(Field(&field))? else { continue };
-            if let Some(oneof) = field.containing_oneof()
-                && let Some(other) = oneof.fields().find(|other| message.has_field(other))
-            {
+            let before = self.out.len();
+            map.next_value_seed(Field(&field, &mut self.out))?;
+            let Some(oneof) = field.containing_oneof().filter(|_| self.out.len() > before) else { continue };
+            if let Some(other) = oneof.fields().find(|other| set.contains(&other.number())) {
                 return Err(Error::custom(format!(
                     "field {name:?} conflicts with {:?}; set only one",
                     other.name()
                 )));
             }
-            message.set_field(&field, value);
+            set.push(field.number());
         }
-        Ok(message)
+        Ok(self.out)
     }
 }
 
 /// The value of a field: `null`, an array of elements, or one element.
-struct Field<'a>(&'a FieldDescriptor);
+struct Field<'a>(&'a FieldDescriptor, &'a mut Vec<u8>);
 
 impl<'de> DeserializeSeed<'de> for Field<'_> {
-    type Value = Option<Value>;
+    type Value = ();
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Option<Value>, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
         deserializer.deserialize_option(self)
     }
 }
 
 impl<'de> Visitor<'de> for Field<'_> {
-    type Value = Option<Value>;
+    type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         write!(formatter, "an array for {}", self.0.name())
     }
 
-    fn visit_none<E>(self) -> Result<Option<Value>, E> {
-        Ok(None)
+    fn visit_none<E>(self) -> Result<(), E> {
+        Ok(())
     }
 
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Option<Value>, D::Error> {
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
         if self.0.is_list() {
             deserializer.deserialize_seq(self)
         } else {
-            Element(self.0).deserialize(deserializer)
+            Element(self.0, self.1).deserialize(deserializer)
         }
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Option<Value>, A::Error> {
-        let mut elements = Vec::new();
-        while let Some(element) = array.next_element_seed(Element(self.0))? {
-            elements.extend(element);
-        }
-        Ok(Some(Value::List(elements)))
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
+        while array.next_element_seed(Element(self.0, self.1))?.is_some() {}
+        Ok(())
     }
 }
 
-/// A message or a scalar. An unknown enum name yields `None`, because etcd ignores it.
-struct Element<'a>(&'a FieldDescriptor);
+/// A message or a scalar. An unknown enum name is left out, because etcd ignores it.
+struct Element<'a>(&'a FieldDescriptor, &'a mut Vec<u8>);
+
+/// A value as protobuf encodes it.
+#[derive(Debug)]
+enum Value {
+    Varint(u64),
+    Bytes(Vec<u8>),
+}
 
 impl<'de> DeserializeSeed<'de> for Element<'_> {
-    type Value = Option<Value>;
+    type Value = ();
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Option<Value>, D::Error> {
-        let (name, kind) = (self.0.name(), self.0.kind());
-        if let Kind::Message(descriptor) = kind {
-            return Ok(Some(Value::Message(deserializer.deserialize_map(Object { descriptor, name })?)));
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        let Element(field, out) = self;
+        let name = field.name();
+        let value = match field.kind() {
+            Kind::Message(descriptor) => Some(Value::Bytes(deserializer.deserialize_map(Object {
+                descriptor,
+                name,
+                out: Vec::new(),
+            })?)),
+            kind => {
+                let json = <&RawValue>::deserialize(deserializer)?.get();
+                scalar(&kind, json).map_err(|expected| {
+                    Error::custom(format!("invalid value for field {name}: {json:.64}; use {expected}"))
+                })?
+            }
+        };
+        match value {
+            Some(Value::Varint(number)) => uint64::encode(field.number(), &number, out),
+            Some(Value::Bytes(data)) => bytes::encode(field.number(), &data, out),
+            None => {}
         }
-        let json = <&RawValue>::deserialize(deserializer)?.get();
-        scalar(&kind, json).map_err(|expected| {
-            Error::custom(format!("invalid value for field {name}: {json:.64}; use {expected}"))
-        })
+        Ok(())
     }
 }
 
@@ -135,15 +154,16 @@ impl<'de> DeserializeSeed<'de> for Element<'_> {
 fn scalar(kind: &Kind, json: &str) -> Result<Option<Value>, &'static str> {
     let string = serde_json::from_str::<String>(json).ok();
     let number = string.as_deref().unwrap_or(json);
+    let signed = |number: i64| Value::Varint(number.cast_unsigned());
     let value = match kind {
-        Kind::Bool => Value::Bool(json.parse().or(Err("true or false"))?),
-        Kind::Int64 => Value::I64(integer(number).ok_or("a signed 64-bit decimal integer")?),
-        Kind::Uint64 => Value::U64(integer(number).ok_or("an unsigned 64-bit decimal integer")?),
-        Kind::String => Value::String(string.ok_or("a string")?),
+        Kind::Bool => Value::Varint(json.parse::<bool>().or(Err("true or false"))?.into()),
+        Kind::Int64 => signed(integer(number).ok_or("a signed 64-bit decimal integer")?),
+        Kind::Uint64 => Value::Varint(integer(number).ok_or("an unsigned 64-bit decimal integer")?),
+        Kind::String => Value::Bytes(string.ok_or("a string")?.into_bytes()),
         Kind::Bytes => Value::Bytes(string.and_then(decode_base64).ok_or("a base64 string")?),
         Kind::Enum(values) => match string.map(|name| values.get_value_by_name(&name)) {
-            Some(value) => return Ok(value.map(|value| Value::EnumNumber(value.number()))),
-            None => Value::EnumNumber(integer(json).ok_or("an enum name or number")?),
+            Some(value) => return Ok(value.map(|value| signed(value.number().into()))),
+            None => signed(integer::<i32>(json).ok_or("an enum name or number")?.into()),
         },
         _ => return Err("gRPC for this field"),
     };
@@ -166,7 +186,7 @@ fn integer<T: TryFrom<i128>>(text: &str) -> Option<T> {
 }
 
 /// Accepts both alphabets, optional padding, and the line breaks that the `base64` command inserts.
-fn decode_base64(mut text: String) -> Option<Bytes> {
+fn decode_base64(mut text: String) -> Option<Vec<u8>> {
     if text.contains('\n') || text.contains('\r') {
         text.retain(|character| !matches!(character, '\r' | '\n'));
     }
@@ -179,7 +199,7 @@ fn decode_base64(mut text: String) -> Option<Bytes> {
     };
     let config =
         GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(padding);
-    GeneralPurpose::new(&alphabet, config).decode(text).ok().map(Bytes::from)
+    GeneralPurpose::new(&alphabet, config).decode(text).ok()
 }
 
 #[cfg(test)]
@@ -205,6 +225,18 @@ mod tests {
         for text in ["", "+1", "01", " 1", "1.", "1.5", "1e-1", "1e99", "0x10", "9223372036854775808"] {
             assert_eq!(integer::<i64>(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn lists_nested_messages_and_zero_oneofs_survive_the_encoding() {
+        use kvorum_proto::etcdserverpb::{self as pb, compare::TargetUnion, request_op::Request};
+        let json = r#"{"compare":[{"version":0},{"lease":-2,"result":"LESS"}],"failure":[{"requestPut":{"key":"YQ=="}}]}"#;
+        let frame = frame(find("/v3/kv/txn").unwrap().method.input(), json.as_bytes()).unwrap();
+        let txn: pb::TxnRequest = prost::Message::decode(&frame[PREFIX_BYTES..]).unwrap();
+        let compares: Vec<_> =
+            txn.compare.into_iter().map(|compare| (compare.result, compare.target_union)).collect();
+        assert_eq!(compares, [(0, Some(TargetUnion::Version(0))), (2, Some(TargetUnion::Lease(-2)))]);
+        assert!(matches!(&txn.failure[0].request, Some(Request::RequestPut(put)) if put.key == "a"));
     }
 
     #[test]

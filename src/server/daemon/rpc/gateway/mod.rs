@@ -17,7 +17,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::any;
@@ -33,6 +33,7 @@ use self::encode::Envelope;
 use self::metadata::Metadata;
 pub use self::table::ROUTES;
 use self::table::Route;
+use super::memory::Uploads;
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 const COMMON_NAME_IGNORED: &str =
@@ -45,6 +46,10 @@ pub(super) struct Options {
     pub(super) calls_max: u32,
     /// The memory that large JSON responses share.
     pub(super) memory_bytes: Option<usize>,
+    /// The budget for large JSON requests.
+    pub(super) uploads: Option<Arc<Uploads>>,
+    /// The size limit for a WebSocket message, which is read whole before it can be counted.
+    pub(super) websocket_bytes_max: usize,
     /// Ends all streams when cancelled.
     pub(super) draining: CancellationToken,
     /// Returns whether a certificate's common name currently identifies a gRPC user. The gateway accepts only
@@ -84,7 +89,8 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
 
 async fn post(gateway: &Gateway, route: &'static Route, request: Request) -> Result<Response, Status> {
     let metadata = Metadata::parse(request.headers())?;
-    let mut input = gateway.input(route, request.into_body().into_data_stream().boxed());
+    let length = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
+    let mut input = gateway.input(route, request.into_body().into_data_stream().boxed(), length);
     let first = input.next_frame().await;
     if !route.method.is_client_streaming() {
         input.discard_rest().await;

@@ -8,6 +8,8 @@ use tonic::Status;
 
 /// The deepest nesting of objects and arrays that serde_json parses.
 const DEPTH_MAX: usize = 127;
+/// The buffer of a larger object is freed with it.
+const REUSED_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Default)]
 pub(super) struct Splitter {
@@ -26,6 +28,10 @@ impl Splitter {
 
     pub(super) fn push(&mut self, chunk: &[u8]) {
         self.buffer.extend_from_slice(chunk);
+    }
+
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
     }
 
     /// Returns the next complete object, or `None` if it needs more input.
@@ -59,7 +65,11 @@ impl Splitter {
                 )));
             }
             if self.depth == 0 {
-                return Ok(Some(self.buffer.split_to(std::mem::take(&mut self.scanned)).freeze()));
+                let object = self.buffer.split_to(std::mem::take(&mut self.scanned)).freeze();
+                if object.len() > REUSED_BYTES_MAX {
+                    self.buffer = BytesMut::from(&self.buffer[..]);
+                }
+                return Ok(Some(object));
             }
         }
         Ok(None)

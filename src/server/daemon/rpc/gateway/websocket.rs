@@ -43,11 +43,15 @@ pub(super) async fn upgrade(
         Ok(upgrade) => upgrade
             .protocols([BEARER])
             .read_buffer_size(READ_BUFFER_BYTES)
-            .max_frame_size(gateway.json_bytes_max())
-            .max_message_size(gateway.json_bytes_max())
+            .max_frame_size(bytes_max(&gateway))
+            .max_message_size(bytes_max(&gateway))
             .on_upgrade(move |socket| serve(gateway, route, metadata, socket)),
         Err(rejection) => rejection.into_response(),
     })
+}
+
+fn bytes_max(gateway: &Gateway) -> usize {
+    gateway.json_bytes_max().min(gateway.options.websocket_bytes_max)
 }
 
 /// Returns the token from the `token` cookie, or else from the subprotocols.
@@ -72,7 +76,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata, socket: WebSocket) {
     let (mut sink, mut source) = socket.split();
     let (requests, chunks) = mpsc::channel(1);
-    let input = gateway.input(route, ReceiverStream::new(chunks).map(Ok).boxed());
+    let input = gateway.input(route, ReceiverStream::new(chunks).map(Ok).boxed(), None);
     let send = async {
         let mut responses = call(&gateway, route, metadata, input).await;
         while let Some(json) = responses.next().await {
@@ -87,7 +91,7 @@ async fn serve(gateway: Arc<Gateway>, route: &'static Route, metadata: Metadata,
         _ = send => (close_code::NORMAL, String::new()),
         result = receive(&mut source, requests) => match result {
             Ok(()) => (close_code::NORMAL, String::new()),
-            Err(_) => (close_code::POLICY, format!("send valid messages of at most {} bytes", gateway.json_bytes_max())),
+            Err(_) => (close_code::POLICY, format!("send valid messages of at most {} bytes", bytes_max(&gateway))),
         },
         () = gateway.options.draining.cancelled() => (close_code::AWAY, "etcdserver: server stopped".to_owned()),
     };

@@ -13,12 +13,14 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{SMALL_BYTES, in_task};
+use crate::rpc::memory::pressure;
 
 /// The default has no limit.
 #[derive(Clone, Default)]
 pub(in crate::rpc) struct Budget(Option<Arc<Pool>>);
 
 struct Pool {
+    bytes: usize,
     /// Three quarters of the budget, so that one large response leaves space for small ones.
     reservation_max: usize,
     stall_timeout: Duration,
@@ -36,6 +38,7 @@ impl Budget {
     pub(in crate::rpc) fn new(bytes: Option<usize>, stall_timeout: Duration) -> Self {
         Budget(bytes.map(|bytes| {
             Arc::new(Pool {
+                bytes,
                 reservation_max: bytes / 4 * 3,
                 stall_timeout,
                 free: Mutex::new(bytes),
@@ -88,7 +91,7 @@ impl Budget {
 impl Pool {
     fn take(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let (mut free, bytes) = (self.free.lock(), bytes.min(self.reservation_max));
-        *free = free.checked_sub(bytes)?;
+        *free = free.checked_sub(bytes).filter(|_| *free == self.bytes || !pressure::is_high())?;
         Some(Reservation { pool: Some(Arc::clone(self)), bytes })
     }
 

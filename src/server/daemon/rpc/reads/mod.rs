@@ -13,13 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_state::mvcc::{Store, TxnOp};
+use prost::Message;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Status;
+use tonic::{Response, Status};
 
 pub(super) use self::budget::{Budget, Reservation};
 pub(super) use self::lazy::{LazyMessage, event_len, kvs_len};
 pub(super) use self::transfer::{Frames, send_encoded};
+use super::encoding::offload_if_large;
 use super::{Limits, status};
 
 /// A response up to this size takes nothing from a budget, so it never waits for memory.
@@ -31,6 +33,8 @@ pub(super) const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Evicting a piece only costs another read.
 const PIECE_STALL_TIMEOUT: Duration = Duration::from_millis(100);
 const DISK_READS_MAX: usize = 16;
+/// Each hash holds a chunk with its values, twice.
+const HASHES_MAX: usize = 2;
 
 /// The parts of the member's memory limit. `None` means no limit.
 impl Limits {
@@ -64,6 +68,7 @@ pub(super) struct Reads {
     /// Limits long scans, because a plan is counted only when it is complete.
     scans: Arc<Semaphore>,
     disk_reads: Arc<Semaphore>,
+    hashes: Arc<Semaphore>,
 }
 
 impl Reads {
@@ -76,6 +81,7 @@ impl Reads {
             pieces: Budget::new(limits.memory_share(16), PIECE_STALL_TIMEOUT),
             scans: Arc::new(Semaphore::new(scans)),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+            hashes: Arc::new(Semaphore::new(HASHES_MAX)),
         })
     }
 
@@ -93,6 +99,25 @@ impl Reads {
         };
         self.responses.check(bytes, "use a smaller key range or a plain Range request")?;
         Ok(self.responses.reserve(bytes).await)
+    }
+
+    /// Builds a list of the member's own state within the response budget. `bytes` estimates its memory. Such a list
+    /// is never refused, because it cannot be paged and the index limit bounds it.
+    pub(super) async fn list<A: Message + Default + 'static>(
+        &self,
+        bytes: usize,
+        build: impl FnOnce() -> Result<A, Status>,
+    ) -> Result<Response<A>, Status> {
+        let reservation = self.responses.reserve(bytes).await;
+        offload_if_large(build()?, Some(reservation))
+    }
+
+    /// Runs a read of the whole store.
+    pub(super) async fn hash<T: Send + 'static>(
+        &self,
+        hash: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        run_blocking(&self.hashes, hash).await
     }
 
     /// Runs an admitted read that may wait for the disk.

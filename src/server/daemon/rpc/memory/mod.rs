@@ -1,0 +1,129 @@
+//! Bounds the memory of client requests. `reads` does the same for responses.
+//!
+//! | Part | Bounds | When it is full |
+//! |---|---|---|
+//! | `calls` | open calls and streams, with their small messages | the call is refused |
+//! | `uploads` | large messages, and what they become when they are decoded | the call waits |
+//! | `elements` | the repeated fields of one message | the call is refused |
+//!
+//! These budgets work from estimates, and they are not all full at once. `pressure` reports the measured memory, for
+//! when they are, or when stalled clients hold more than was estimated.
+
+mod calls;
+mod elements;
+pub(crate) mod pressure;
+mod uploads;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use kvorum_telemetry::metrics::RpcKind;
+use tonic::Status;
+
+pub(super) use self::calls::Charge;
+use self::calls::{Calls, Class};
+use self::elements::Elements;
+use self::uploads::UploadPermits;
+pub(super) use self::uploads::{SMALL_BYTES, TIMEOUT, Uploads};
+use super::Limits;
+
+/// Estimated memory of an idle connection with TLS.
+const CONNECTION_BYTES: u64 = 32 << 10;
+
+/// Returns the memory for open calls. Watchers and connections each get as much again.
+fn client_bytes(memory_bytes: u64) -> u64 {
+    let buffers = (memory_bytes / 2).min(memory_bytes / 4 + (256 << 20));
+    (buffers / 2).saturating_sub(16 << 20).max(memory_bytes / 8)
+}
+
+/// Returns the HTTP/2 stream window and the HTTP/1 read buffer for a memory limit.
+pub(crate) fn stream_window_bytes(memory_bytes: Option<u64>) -> u32 {
+    (memory_bytes.unwrap_or(u64::MAX) / 8192).clamp(64 << 10, 1 << 20) as u32
+}
+
+/// Returns the size limit for what is read whole before any budget applies: headers and WebSocket messages.
+pub(crate) fn unmetered_bytes_max(memory_bytes: Option<u64>) -> u32 {
+    (memory_bytes.unwrap_or(u64::MAX) / 512).clamp(64 << 10, u32::MAX.into()) as u32
+}
+
+pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
+    memory_bytes.map_or(usize::MAX, |bytes| (client_bytes(bytes) / CONNECTION_BYTES) as usize)
+}
+
+impl Limits {
+    pub(super) fn watcher_bytes(&self) -> usize {
+        self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize)
+    }
+
+    /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer.
+    pub(super) fn json_uploads(&self) -> Option<Arc<Uploads>> {
+        let uploads = |bytes| Uploads::new(bytes, 2 * stream_window_bytes(Some(bytes)) as usize);
+        self.memory_bytes.map(uploads).map(Arc::new)
+    }
+}
+
+/// The budgets that all gRPC methods share.
+pub(super) struct RequestMemory {
+    calls: Arc<Calls>,
+    uploads: Uploads,
+    elements: Elements,
+    message_bytes_max: usize,
+}
+
+impl RequestMemory {
+    pub(super) fn new(limits: &Limits) -> Option<Arc<Self>> {
+        let bytes = limits.memory_bytes?;
+        Some(Arc::new(Self {
+            calls: Calls::new(client_bytes(bytes) as usize),
+            uploads: Uploads::new(bytes, stream_window_bytes(Some(bytes)) as usize),
+            elements: Elements::new(bytes, limits.txn_ops_max),
+            message_bytes_max: limits.message_bytes_max(),
+        }))
+    }
+}
+
+/// Admits the calls of one method.
+pub(super) struct Admission {
+    memory: Arc<RequestMemory>,
+    class: Class,
+    shape: &'static elements::Shape,
+    is_client_streaming: bool,
+}
+
+impl Admission {
+    pub(super) fn new(memory: Arc<RequestMemory>, method: &str, kind: RpcKind) -> Self {
+        let (class, shape) = (Class::of(method), elements::Shape::of(method));
+        Self { memory, class, shape, is_client_streaming: kind == RpcKind::BidiStream }
+    }
+
+    /// Waits until the request fits. Hold `charge` until the response ends, and the permits until the handler returns.
+    pub(super) async fn admit(
+        &self,
+        body: &mut Body,
+        charge: &mut Option<Charge>,
+    ) -> Result<UploadPermits, Status> {
+        let RequestMemory { calls, uploads, elements, message_bytes_max } = &*self.memory;
+        let charge = charge.insert(calls.open(self.class)?);
+        if self.is_client_streaming {
+            *body = calls.meter_stream(std::mem::take(body), self.class, *message_bytes_max);
+            return Ok(UploadPermits::default());
+        }
+        let (message, mut permits) = uploads.read(body, *message_bytes_max, charge).await?;
+        if let Some(message) = message {
+            permits.elements = elements.admit(&message, self.shape).await?;
+        }
+        Ok(permits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_budget_follows_the_sizing_table() {
+        for (limit, clients) in [(32, 4), (128, 16), (256, 48), (1024, 240), (4096, 624)] {
+            assert_eq!(client_bytes(limit << 20), clients << 20);
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Watches the memory of the process, and sheds client load before the kernel would kill the member.
+//!
+//! The budgets in `rpc::memory` and `rpc::reads` count estimates. They cannot count what stalled clients leave in
+//! HTTP and TLS buffers, so this is their backstop:
+//!
+//! | Anonymous memory | Action |
+//! |---|---|
+//! | 3/4 of the limit | Each budget admits one large request or response at a time |
+//! | 7/8 of the limit, and still growing | The connections with the most open calls are closed |
+
+use std::cmp::Reverse;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::thread;
+use std::time::Duration;
+
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+
+use crate::rpc::{CallTicket, pressure};
+
+/// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
+const GROWTH_RATE_MAX: u64 = 1 << 20;
+const INTERVAL_MILLIS_MIN: u64 = 5;
+const INTERVAL_MILLIS_MAX: u64 = 1000;
+/// Up to this many connections and calls are never closed, because they cannot be the cause.
+const LOAD_MIN: usize = 32;
+
+/// A client connection that may be closed to free memory.
+#[derive(Default)]
+pub(super) struct Client {
+    pub(super) ticket: CallTicket,
+    is_shed: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Client {
+    /// Passes on the result of an I/O operation, or fails once the connection has been shed.
+    pub(super) fn check<T>(&self, cx: &Context<'_>, io: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if io.is_pending() {
+            self.waker.register(cx.waker());
+        }
+        match self.is_shed.load(Ordering::Acquire) {
+            true => Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
+            false => io,
+        }
+    }
+
+    fn shed(&self) {
+        self.is_shed.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+}
+
+/// The open client connections, oldest first.
+#[derive(Default)]
+pub(super) struct Clients(Mutex<Vec<Weak<Client>>>);
+
+impl Clients {
+    /// Watches the memory on a thread of its own, because overload delays the runtime's timers. It ends when the
+    /// result is dropped.
+    pub(super) fn watch(limit_bytes: u64) -> io::Result<Arc<Self>> {
+        let (clients, statm) = (Arc::new(Self::default()), File::open("/proc/self/statm")?);
+        let watched = Arc::downgrade(&clients);
+        thread::Builder::new().name("memory".into()).spawn(move || {
+            let mut policy = Policy { limit_bytes, shed_at_bytes: 0 };
+            while let Some((clients, bytes)) = watched.upgrade().zip(anonymous_bytes(&statm)) {
+                let Decision { is_high, must_shed, interval } = policy.decide(bytes);
+                pressure::set(is_high);
+                if must_shed {
+                    clients.shed(bytes, limit_bytes);
+                }
+                drop(clients);
+                thread::sleep(interval);
+            }
+            pressure::set(false);
+        })?;
+        Ok(clients)
+    }
+
+    pub(super) fn add(&self) -> Arc<Client> {
+        let (client, mut clients) = (Arc::default(), self.0.lock());
+        if clients.len() == clients.capacity() {
+            clients.retain(|client| client.strong_count() > 0);
+        }
+        clients.push(Arc::downgrade(&client));
+        client
+    }
+
+    fn shed(&self, memory_bytes: u64, limit_bytes: u64) {
+        let mut open: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        open.retain(|client| !client.is_shed.load(Ordering::Relaxed));
+        let loads: Vec<_> = open.iter().map(|client| Arc::strong_count(&client.ticket)).collect();
+        let victims = choose_victims(&loads);
+        victims.iter().for_each(|victim| open[*victim].shed());
+        if !victims.is_empty() {
+            tracing::warn!(
+                connections = victims.len(),
+                memory_bytes,
+                limit_bytes,
+                "memory is nearly exhausted; closed the busiest client connections; raise the memory limit"
+            );
+        }
+    }
+}
+
+fn anonymous_bytes(statm: &File) -> Option<u64> {
+    let mut buffer = [0; 128];
+    let length = statm.read_at(&mut buffer, 0).ok()?;
+    let mut pages = str::from_utf8(&buffer[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
+    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+}
+
+/// Returns the connections that have a quarter of the load, the busiest and newest first. A connection's load is its
+/// number of calls plus one.
+fn choose_victims(loads: &[usize]) -> Vec<usize> {
+    let total: usize = loads.iter().sum();
+    let mut victims: Vec<_> = (0..loads.len()).collect();
+    victims.sort_unstable_by_key(|&index| Reverse((loads[index], index)));
+    let mut left = total;
+    victims.retain(|&index| {
+        let is_needed = left > LOAD_MIN.max(total / 4 * 3);
+        left -= loads[index];
+        is_needed
+    });
+    victims
+}
+
+struct Policy {
+    limit_bytes: u64,
+    /// The memory at the last shedding. The allocator reuses freed memory before it returns it, so only growth beyond
+    /// this shows that more must be shed.
+    shed_at_bytes: u64,
+}
+
+struct Decision {
+    is_high: bool,
+    must_shed: bool,
+    interval: Duration,
+}
+
+impl Policy {
+    fn decide(&mut self, bytes: u64) -> Decision {
+        let (high, critical) = (self.limit_bytes / 4 * 3, self.limit_bytes / 8 * 7);
+        let must_shed = bytes >= critical.max(self.shed_at_bytes + self.limit_bytes / 256);
+        self.shed_at_bytes = if must_shed { bytes } else { self.shed_at_bytes.min(bytes) };
+        let millis = high.saturating_sub(bytes) / GROWTH_RATE_MAX;
+        let interval = Duration::from_millis(millis.clamp(INTERVAL_MILLIS_MIN, INTERVAL_MILLIS_MAX));
+        Decision { is_high: bytes >= high, must_shed, interval }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_shed_only_while_memory_grows() {
+        let mut policy = Policy { limit_bytes: 256 << 20, shed_at_bytes: 0 };
+        let decisions = [100, 192, 224, 224, 225, 200, 224].map(|mib: u64| policy.decide(mib << 20));
+        let actions = decisions.map(|decision| u8::from(decision.is_high) + u8::from(decision.must_shed));
+        assert_eq!(actions, [0, 1, 2, 1, 2, 1, 2]);
+    }
+
+    #[test]
+    fn the_busiest_connections_go_first_and_a_few_always_stay() {
+        assert_eq!(choose_victims(&[2, 900, 1, 100]), [1]);
+        assert_eq!(choose_victims(&[10; 8]), [7, 6]);
+        assert!(choose_victims(&[2; 16]).is_empty());
+    }
+
+    #[test]
+    fn touched_memory_is_measured() {
+        let touched = std::hint::black_box(vec![1_u8; 64 << 20]);
+        assert!(anonymous_bytes(&File::open("/proc/self/statm").unwrap()).unwrap() >= touched.len() as u64);
+    }
+}
