@@ -36,17 +36,35 @@ impl Gateway {
     }
 
     pub(crate) async fn send(&self, method: Method, path: &str, body: impl ToString) -> Response<Incoming> {
+        self.try_send(method, path, body)
+            .await
+            .unwrap_or_else(|error| panic!("{}{path}: {error:?}", self.url))
+    }
+
+    pub(crate) async fn try_send(
+        &self,
+        method: Method,
+        path: &str,
+        body: impl ToString,
+    ) -> Result<Response<Incoming>, hyper_util::client::legacy::Error> {
         let request = Request::builder().method(method).uri(format!("{}{path}", self.url));
         let mut request = request.body(Full::from(body.to_string())).expect("a valid request");
         *request.headers_mut() = self.headers.clone();
-        self.client.request(request).await.unwrap_or_else(|error| panic!("{}{path}: {error:?}", self.url))
+        self.client.request(request).await
     }
 
     pub(crate) async fn websocket(&self, path: &str) -> WebSocket {
+        self.try_websocket(path).await.expect("a WebSocket handshake")
+    }
+
+    pub(crate) async fn try_websocket(
+        &self,
+        path: &str,
+    ) -> Result<WebSocket, tokio_tungstenite::tungstenite::Error> {
         let url = format!("{}{path}", self.url.replacen("http", "ws", 1));
         let mut request = url.into_client_request().expect("a WebSocket URL");
         request.headers_mut().extend(self.headers.clone());
-        tokio_tungstenite::connect_async(request).await.expect("a WebSocket handshake").0
+        Ok(tokio_tungstenite::connect_async(request).await?.0)
     }
 }
 

@@ -3,11 +3,14 @@
 //! | Variable | Meaning | Default |
 //! |---|---|---|
 //! | `KVORUM_TEST_DATA_MB` | data in [`large_store`] | 4000 |
+//! | `KVORUM_SEED` | seed of [`mix`] | 1 |
 //! | `KVORUM_TEST_PROGRAMS` | directory of `kvorum` and `kvorumctl` | this build |
 //! | `KVORUM_TEST_CGROUP` | parent cgroup | see [`cgroup`] |
 
 mod cgroup;
 mod large_store;
+mod mix;
+mod requests;
 
 use std::time::Duration;
 
@@ -112,9 +115,18 @@ fn a_full_index_refuses_puts_until_keys_are_deleted() {
             assert_exhausted(&put(member.client(), 0, 1).await.unwrap_err(), "raise the memory limit");
         }
         assert_exhausted(&delete(&client, 0, keys).await.unwrap_err(), "keys per request");
-        delete(&client, 0, 40_000).await.unwrap();
+        // Without a compaction, tombstones fill the memory that is left.
+        let mut deleted = 0;
+        let refusal = loop {
+            match delete(&client, deleted, deleted + 10_000).await {
+                Ok(()) => deleted += 10_000,
+                Err(error) => break error,
+            }
+        };
+        assert!((50_000..keys / 2).contains(&deleted), "{deleted}");
+        assert_exhausted(&refusal, "compact");
         compact(&client).await;
-        delete(&client, 40_000, 80_000).await.unwrap();
+        delete(&client, deleted, deleted + 10_000).await.unwrap();
         resume_writes(&mut cluster).await;
     });
 }

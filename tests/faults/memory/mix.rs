@@ -1,0 +1,80 @@
+//! Three members with 128 MiB each and a nearly full index get the largest requests of every kind, several kinds at
+//! once. Each request must be served or refused with a reason, and no member may be killed, also on replay.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
+
+use super::requests::{KINDS, Outcome, Target};
+use super::{SMALL_LIMIT_BYTES, prepare};
+use crate::common::bench::{Turn, our_story};
+use crate::common::cluster::Cluster;
+use crate::common::wait::{holds, until};
+use crate::space::{BULK_TIMEOUT, compact, disarm, metric, plan, put};
+
+const KINDS_AT_ONCE: usize = 6;
+const PASSES: usize = 2;
+const FLAGS: &[&str] = &["--max-txn-ops=8000", "--quota-backend-bytes=8589934592"];
+
+#[test]
+fn the_largest_requests_of_every_kind_fit_in_128_mib() {
+    let seed = std::env::var("KVORUM_SEED").map_or(1, |seed| seed.parse().unwrap_or_else(|_| rand::random()));
+    let mut random = StdRng::seed_from_u64(seed);
+    our_story(Turn::Alone, 3 * BULK_TIMEOUT, async |bench| {
+        let (_cgroups, mut cluster) = prepare(bench, plan(3, FLAGS), SMALL_LIMIT_BYTES);
+        cluster.start().await;
+        let mut outcomes = BTreeMap::<_, BTreeMap<Outcome, usize>>::new();
+        let mut kinds = KINDS.to_vec();
+        for _ in 0..PASSES {
+            kinds.shuffle(&mut random);
+            for round in kinds.chunks(KINDS_AT_ONCE) {
+                refill(&cluster).await;
+                // All kinds of a round hit one member, so that their memory adds up.
+                let (member, restarted) = (random.random_range(0..3), random.random_range(0..3));
+                bench.note(&format!("seed {seed}: {round:?} on member {member}"));
+                let target = Target::new(&cluster, member);
+                for (kind, sent) in
+                    round.iter().zip(join_all(round.iter().map(|kind| target.send(*kind))).await)
+                {
+                    sent.into_iter().for_each(|outcome| {
+                        *outcomes.entry(*kind).or_default().entry(outcome).or_default() += 1
+                    });
+                }
+                for member in &mut cluster.members {
+                    assert!(member.is_running(), "{} has exited", member.name);
+                }
+                cluster.members[restarted].kill();
+                cluster.members[restarted].start();
+                cluster.members[restarted].ready().await;
+            }
+        }
+        outcomes.iter().for_each(|(kind, counts)| bench.note(&format!("{kind:?}: {counts:?}")));
+        for (kind, counts) in outcomes {
+            assert!(counts.contains_key(&kind.expected()), "{kind:?} was never {:?}", kind.expected());
+        }
+        cluster.assert_equal_stores().await;
+    });
+}
+
+/// Compacts, waits until writes work again, and restores the data that the last round has deleted.
+async fn refill(cluster: &Cluster) {
+    let client = cluster.members[0].client().clone().with_call_timeout(Duration::from_secs(120));
+    let target = Target::new(cluster, 0);
+    until("writes to work without a defragmentation", BULK_TIMEOUT, async || {
+        target.clean_up().await;
+        compact(&client).await;
+        disarm(&client).await;
+        put(&client, 0, 1).await.map_err(|error| error.to_string())
+    })
+    .await;
+    target.fill().await;
+    until("the index to be nearly full", Duration::from_secs(30), async || {
+        let used = metric(&client, "kvorum_memory_index_bytes").await;
+        holds(used > 0.7 * metric(&client, "kvorum_memory_index_limit_bytes").await, used)
+    })
+    .await;
+}
