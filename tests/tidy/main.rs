@@ -2,6 +2,7 @@
 
 mod architecture;
 mod generated;
+mod imports;
 mod long_tests;
 mod pages;
 mod source;

@@ -1,4 +1,4 @@
-//! Bytes of votes, log positions and entries, on disk and between members. Integers are little endian.
+//! The encoding of votes, log positions and entries, on disk and between members. Integers are little endian.
 //!
 //! ```text
 //! position   term u64, index u64
@@ -6,7 +6,7 @@
 //! payload    kind u8: 0 blank | 1 proposal, then the envelope | 2 membership, then JSON
 //!                     | 3 feature level change, then the envelope
 //! ```
-//! A membership is rare and small, so it may be JSON; everything else is read in place.
+//! Memberships are rare and small, so they use JSON. Everything else is decoded without a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -29,8 +29,8 @@ const MEMBERSHIP: u8 = 2;
 /// A kind of its own, so that the log store finds it without decoding, and 0.1 rejects it before storing it.
 const RAISE_LEVEL: u8 = 3;
 
-/// Largest envelope, whatever the flags allow: records of the log and frames between members end at 1 GiB, and an entry
-/// that no member can read again would stop them all for good.
+/// The largest envelope, regardless of flags. WAL records and frames are limited to 1 GiB, and an entry that cannot be
+/// read back would stop every member permanently.
 pub(crate) const ENVELOPE_BYTES_MAX: usize = 512 << 20;
 
 pub(crate) fn position(term: u64, index: u64) -> LogId {
@@ -80,7 +80,7 @@ pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {
     bytes.freeze()
 }
 
-/// Puts the kind byte in front of an encoded envelope, once for the proposal's whole life.
+/// Prefixes an encoded envelope with its kind. This is the only copy that the prefix needs.
 pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
     let mut bytes = BytesMut::with_capacity(envelope.len() + 1);
     bytes.put_u8(PROPOSAL);
@@ -88,7 +88,7 @@ pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
     Proposal(bytes.freeze())
 }
 
-/// The envelope inside a proposal, without a copy.
+/// Returns the envelope of a proposal, without a copy.
 pub(crate) fn envelope(proposal: &Proposal) -> Bytes {
     proposal.0.slice(1..)
 }
@@ -96,7 +96,7 @@ pub(crate) fn envelope(proposal: &Proposal) -> Bytes {
 pub(crate) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
     Envelope::decode(envelope(proposal)).map_err(|error| match error.is_newer {
         true => UnsupportedVersion(error.to_string()).into(),
-        false => bad(error.to_string()),
+        false => invalid_data(error.to_string()),
     })
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
 pub(crate) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
     match bytes.first() {
         Some(&PROPOSAL) => decode_envelope(&Proposal(bytes.clone())),
-        _ => Err(bad("the entry is not a proposal".into())),
+        _ => Err(invalid_data("the entry is not a proposal".into())),
     }
 }
 
@@ -146,11 +146,11 @@ pub(crate) fn payload(bytes: Bytes) -> io::Result<Payload> {
         Some(&(PROPOSAL | RAISE_LEVEL)) => Ok(Payload::Normal(Proposal(bytes))),
         Some(&MEMBERSHIP) => Ok(Payload::Membership(membership_from_json(&bytes[1..])?)),
         Some(other) => Err(UnsupportedVersion(format!("log entry has the unknown kind {other}")).into()),
-        None => Err(bad("log entry is empty".into())),
+        None => Err(invalid_data("log entry is empty".into())),
     }
 }
 
-/// Voters in each configuration (more than one only in a joint one, which we never write) and all members.
+/// The voters of each configuration, and all members. Only a joint configuration has several, and Kvorum writes none.
 #[derive(Serialize, Deserialize)]
 struct MembershipDocument {
     voters: Vec<BTreeSet<MemberId>>,
@@ -181,10 +181,10 @@ fn membership_from_json(bytes: &[u8]) -> io::Result<Membership> {
     let mut members: BTreeMap<_, _> =
         document.voters.iter().flatten().map(|id| (*id, Member::default())).collect();
     members.extend(document.members.into_iter().map(|member| (member.id, member)));
-    Membership::new(document.voters, members).map_err(|error| bad(error.to_string()))
+    Membership::new(document.voters, members).map_err(|error| invalid_data(error.to_string()))
 }
 
-/// What a checkpoint stands for: last applied position and the membership at it.
+/// Encodes a checkpoint's metadata: the last applied position and the membership at that position.
 pub(crate) fn checkpoint_meta(last: &LogId, membership: &StoredMembership) -> Vec<u8> {
     let mut bytes = Vec::new();
     put_position(&mut bytes, last);
@@ -200,22 +200,22 @@ pub(crate) fn get_checkpoint_meta(mut bytes: Bytes) -> io::Result<(LogId, Stored
 }
 
 pub(crate) fn get_u8(from: &mut impl Buf) -> io::Result<u8> {
-    from.try_get_u8().map_err(short)
+    from.try_get_u8().map_err(truncated)
 }
 
 pub(crate) fn get_u32(from: &mut impl Buf) -> io::Result<u32> {
-    from.try_get_u32_le().map_err(short)
+    from.try_get_u32_le().map_err(truncated)
 }
 
 pub(crate) fn get_u64(from: &mut impl Buf) -> io::Result<u64> {
-    from.try_get_u64_le().map_err(short)
+    from.try_get_u64_le().map_err(truncated)
 }
 
-/// Length-prefixed bytes, shared with the frame they came in.
+/// Reads length-prefixed bytes without copying them.
 pub(crate) fn get_bytes(from: &mut Bytes) -> io::Result<Bytes> {
     let length = get_u32(from)? as usize;
     if from.len() < length {
-        return Err(bad(format!("expected {length} bytes, found {}", from.len())));
+        return Err(invalid_data(format!("expected {length} bytes, found {}", from.len())));
     }
     Ok(from.split_to(length))
 }
@@ -225,12 +225,12 @@ pub(crate) fn put_bytes(to: &mut impl BufMut, bytes: &[u8]) {
     to.put_slice(bytes);
 }
 
-pub(crate) fn bad(what: String) -> io::Error {
+pub(crate) fn invalid_data(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-fn short(error: bytes::TryGetError) -> io::Error {
-    bad(format!("truncated message: {error}"))
+fn truncated(error: bytes::TryGetError) -> io::Error {
+    invalid_data(format!("truncated message: {error}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Why a call on the [`crate::Handle`] did not do what it was asked.
+//! The errors of [`crate::Handle`] and [`crate::start()`].
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Refusal;
@@ -7,15 +7,15 @@ use kvorum_state::apply::Rejection;
 /// The variants follow etcd's errors of the same names; `rpc::status` gives them their texts and codes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Applied, and the replicated state said no: the same answer on every member.
+    /// The command was committed, and the state machine rejected it. Every member reaches the same result.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// A change of membership that the rules do not allow now.
+    /// The reconfiguration rules do not allow the membership change now.
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("no leader")]
     NoLeader,
-    /// The leader changed and whether the proposal was applied cannot be known here.
+    /// The leader changed, and this member cannot determine whether the proposal was applied.
     #[error("leader changed")]
     LeaderChanged,
     #[error("not leader")]
@@ -65,7 +65,7 @@ pub enum Error {
     CopyTooLarge { bytes: u64, allowed: u64 },
 }
 
-/// Why this member cannot go on; it must stop, and its process with it.
+/// Why this member cannot continue. Its process must exit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("consensus stopped: {0}")]
 pub struct Fault(pub String);

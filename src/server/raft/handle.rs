@@ -1,4 +1,4 @@
-//! The one way into the room: callable from any thread and any runtime.
+//! The crate's entry point, which is usable from any thread and runtime. Its methods only delegate to the parts.
 
 use std::io;
 use std::sync::Arc;
@@ -7,75 +7,91 @@ use std::time::Duration;
 use kvorum_core::membership::{Change, Member};
 use kvorum_core::recovery::Position;
 use kvorum_core::types::{LeaseId, MemberId};
-use kvorum_state::apply::{Checkpoint, Command};
+use kvorum_state::apply::{Checkpoint, Command, State};
+use kvorum_storage::wal::Wal;
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use crate::election::transfer;
+use crate::election::transfer::LeaderTransfer;
 use crate::error::{Error, Fault};
-use crate::host;
-use crate::host::PeerStream;
-use crate::lease::TimeToLive;
-use crate::log::reclaim as maintenance;
-use crate::membership::change;
-use crate::membership::change::Condition;
-use crate::membership::{bootstrap as found, feature_level};
-use crate::monitor::Status;
-use crate::pending::proposals::Proposed;
+use crate::host::{self, PeerStream};
+use crate::lease::batch::{LeaseClient, TimeToLive};
+use crate::log::reclaim::Reclaimer;
+use crate::log::{Raft, RaftExt};
+use crate::membership::bootstrap::bootstrap;
+use crate::membership::change::MembershipChanges;
+use crate::membership::feature_level::LevelNegotiation;
+use crate::membership::message::Condition;
+use crate::monitor::Monitor;
+use crate::node::exit::ExitSignals;
+use crate::node::status::{Status, StatusCell};
+use crate::node::tasks::Tasks;
+use crate::peer_server::PeerServer;
+use crate::pending::applied::AppliedIndex;
+use crate::pending::proposals::{Proposals, Proposed};
+use crate::pending::reads::Reads;
 use crate::recovery::position;
-use crate::resources::{capacity, flow_control};
-use crate::shared::Shared;
-use crate::transport;
+use crate::requests::admission::Admission;
+use crate::timing::Timing;
 use crate::transport::peer::PeerState;
-
-/// etcd's gate: no new proposals while so many committed entries are not applied yet.
-const BACKLOG_MAX: u64 = 5000;
+use crate::transport::peers::Peers;
+use crate::types::StoredMembership;
 
 /// A member's Raft. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) parts: Arc<Parts>,
+}
+
+/// What the public methods delegate to. No part can refer back to it.
+pub(crate) struct Parts {
+    pub timing: Timing,
+    pub max_request_bytes: usize,
+    pub status: StatusCell,
+    pub state: State,
+    pub applied_membership: watch::Sender<StoredMembership>,
+    pub wal: Wal,
+    pub proposals: Arc<Proposals>,
+    pub reads: Arc<Reads>,
+    pub applied: Arc<AppliedIndex>,
+    pub peers: Arc<Peers>,
+    pub exit: Arc<ExitSignals>,
+    pub tasks: Tasks,
+    /// Cancelled when the member has stopped.
+    pub stopped: CancellationToken,
+    pub monitor: Arc<Monitor>,
+    pub reclaimer: Arc<Reclaimer>,
+    pub server: Arc<PeerServer>,
+    pub raft: Raft,
+    pub transfer: Arc<LeaderTransfer>,
+    pub changes: Arc<MembershipChanges>,
+    pub negotiation: Arc<LevelNegotiation>,
+    pub admission: Arc<Admission>,
+    pub leases: Arc<LeaseClient>,
 }
 
 impl Handle {
-    /// Founds the cluster: every first member calls it with the same list. A member that belongs to
-    /// a cluster already stays in it, so calling it again at a restart changes nothing.
+    /// Bootstraps the cluster. Every initial member calls it with the same list. It has no effect on a member that
+    /// already belongs to a cluster, so it is safe to call again after a restart.
     ///
     /// # Errors
-    /// [`Error::Refused`] when this member is not in the list, [`Error::Stopped`].
+    /// [`Error::Refused`] if this member is not in the list, or [`Error::Stopped`].
     pub async fn found(&self, members: Vec<Member>) -> Result<(), Error> {
-        found::found(&self.shared, members).await
+        bootstrap(&self.parts.raft, &self.parts.peers, &self.parts.tasks, members).await
     }
 
     /// Proposes a command and waits until this member has applied it.
     ///
     /// # Errors
-    /// [`Error::FeatureLevelTooLow`], [`Error::TooLarge`], [`Error::MemoryExceeded`], [`Error::DeleteTooLarge`],
-    /// [`Error::TooManyRequests`] before it is sent; [`Error::Rejected`] when it
-    /// was applied and refused; after the others but [`Error::Stopped`] it may or may not be applied.
+    /// After [`Error::FeatureLevelTooLow`], [`Error::TooLarge`], [`Error::TooManyRequests`] or an error about memory or
+    /// space, the command was not sent. After [`Error::Rejected`], it was refused and had no effect. After any other
+    /// error, it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
-        let permit = self.admit(&command).await?;
-        self.shared.propose_with_permit(command, self.shared.max_request_bytes, permit).await
-    }
-
-    /// Checks the feature level and this member's resources.
-    pub(crate) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
-        let shared = &*self.shared;
-        if command.feature_level() > shared.state.feature_level() {
-            // A new or restarted cluster may be about to reach the level.
-            Box::pin(feature_level::wait_until_settled(shared)).await;
-            feature_level::require(shared, command.name(), command.feature_level())?;
-        }
-        let permit = flow_control::admit(&self.shared, command).await?;
-        if command.may_put() {
-            capacity::admit_put(&self.shared).await?;
-        }
-        shared.retention.admit(command)?;
-        if shared.committed() > shared.applied.index() + BACKLOG_MAX {
-            return Err(Error::TooManyRequests);
-        }
-        Ok(permit)
+        let permit = self.parts.admission.admit(&command).await?;
+        let response = self.parts.proposals.enqueue(command, self.parts.max_request_bytes, permit)?;
+        response.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Renews a lease at the leader. Returns its TTL in seconds, or `None` if it does not exist.
@@ -83,7 +99,7 @@ impl Handle {
     /// # Errors
     /// [`Error::NoLeader`], [`Error::Timeout`] or [`Error::Stopped`].
     pub fn renew_lease(&self, id: LeaseId) -> impl Future<Output = Result<Option<i64>, Error>> + use<> {
-        let response = self.shared.lease_batches.query(id, true);
+        let response = self.parts.leases.queries.push(id, true);
         async { Ok(response.await?.map(|ttl| ttl.granted)) }
     }
 
@@ -92,7 +108,7 @@ impl Handle {
     /// # Errors
     /// As [`Handle::renew_lease`].
     pub async fn lease_time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
-        self.shared.lease_batches.query(id, false).await
+        self.parts.leases.queries.push(id, false).await
     }
 
     /// Returns the space of all compacted records to the file system. Reads and writes continue meanwhile.
@@ -101,8 +117,8 @@ impl Handle {
     /// `StorageFull` if the live part of one segment does not fit on the volume, or any other disk error.
     pub async fn defragment(&self) -> io::Result<()> {
         // It continues if the caller gives up.
-        let shared = Arc::clone(&self.shared);
-        self.shared.host.spawn(async move { maintenance::defragment(&shared).await }).await?
+        let reclaimer = Arc::clone(&self.parts.reclaimer);
+        self.parts.tasks.host.spawn(async move { reclaimer.defragment().await }).await?
     }
 
     /// Returns a consistent view of the state that this member has applied.
@@ -110,27 +126,27 @@ impl Handle {
     /// # Errors
     /// [`Error::Stopped`].
     pub async fn checkpoint(&self) -> Result<Checkpoint, Error> {
-        let raft = self.shared.raft()?;
+        let raft = &self.parts.raft;
         let checkpoint =
             raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.checkpoint())));
         checkpoint.await.ok().flatten().ok_or(Error::Stopped)
     }
 
-    /// Resolves when this member has applied all that was committed anywhere when it was called.
-    /// Callers that wait at the same time share one round.
+    /// Waits until this member has applied everything that was committed at the time of the call. Concurrent callers
+    /// share one round trip.
     ///
     /// # Errors
-    /// [`Error::Timeout`] when no leader confirms itself in time, [`Error::TimeoutWaitApplied`].
+    /// [`Error::Timeout`] if no leader is confirmed in time, or [`Error::TimeoutWaitApplied`].
     pub async fn read_index(&self) -> Result<(), Error> {
-        self.shared.reads.wait().await
+        self.parts.reads.wait().await
     }
 
-    /// Changes who belongs to the cluster and answers the member list after it.
+    /// Changes the membership, and returns the member list after the change.
     ///
     /// # Errors
-    /// [`Error::Refused`] says why not; after a timeout the change may or may not come.
+    /// [`Error::Refused`] with the reason. After a timeout, the change may or may not be made.
     pub async fn change(&self, change: Change, condition: Condition) -> Result<Vec<Member>, Error> {
-        change::change(&self.shared, &change, condition).await
+        self.parts.changes.change(&change, condition).await
     }
 
     /// Moves the leadership to a voter.
@@ -138,52 +154,54 @@ impl Handle {
     /// # Errors
     /// [`Error::NotLeader`], [`Error::BadTransferee`], [`Error::TimeoutLeaderTransfer`].
     pub async fn move_leader(&self, target: MemberId) -> Result<(), Error> {
-        transfer::to(&self.shared, target, self.shared.request_deadline()).await
+        self.parts.transfer.move_to(target, self.parts.timing.request_deadline()).await
     }
 
     /// Waits until the feature level is as high as the members allow, but at most for a request timeout.
     pub async fn wait_for_feature_level(&self) {
-        feature_level::wait_until_settled(&self.shared).await;
+        self.parts.negotiation.wait_until_settled().await;
     }
 
     pub fn status(&self) -> Status {
-        self.shared.status().now(&self.shared)
+        self.parts.monitor.current_status()
     }
 
     /// Returns whether this member follows a leader to which it cannot forward writes.
     #[doc(hidden)]
     pub fn is_forwarding_blocked(&self) -> bool {
-        let leader = self.shared.status().leader.and_then(|leader| self.shared.peers.get(leader));
+        let leader = self.parts.status.get().leader.and_then(|leader| self.parts.peers.get(leader));
         leader.is_some_and(|leader| leader.forward.is_blocked())
     }
 
     /// Returns the current term, at less cost than [`Handle::status`].
     #[doc(hidden)]
     pub fn term(&self) -> kvorum_core::types::Term {
-        self.shared.status().term
+        self.parts.status.get().term
     }
 
-    /// Where this member's disk stands; who the member is, is left empty.
+    /// Returns how far this member's log reaches. The fields that identify the member are left empty.
     pub fn position(&self) -> Position {
-        position::of_running(&self.shared)
+        let Parts { raft, state, wal, applied_membership, .. } = &*self.parts;
+        let (status, membership) = (self.status(), applied_membership.borrow().clone());
+        position::of_running(raft, status, state, wal, &membership)
     }
 
-    /// Follows the status.
+    /// Subscribes to changes of the status.
     pub fn subscribe(&self) -> watch::Receiver<Status> {
-        self.shared.status.subscribe()
+        self.parts.status.subscribe()
     }
 
-    /// The links to the other members, in order of identity.
+    /// Returns the state of the link to each other member, ordered by ID.
     pub fn peers(&self) -> Vec<PeerState> {
-        self.shared.peers.states()
+        self.parts.peers.states()
     }
 
-    /// How long a request may take here: 5 s and two election timeouts, as in etcd.
+    /// Returns the limit for a request: as in etcd, 5 s and two election timeouts.
     pub fn request_timeout(&self) -> Duration {
-        self.shared.request_timeout()
+        self.parts.timing.request_timeout()
     }
 
-    /// Serves a peer's connection on the Raft thread. Its unread data must begin with [`transport::PREFACE`].
+    /// Serves a peer's connection on the Raft thread. Its unread data must begin with [`crate::PREFACE`].
     pub async fn serve_peer(&self, stream: TcpStream) -> io::Result<()> {
         self.serve_peer_stream(stream.into());
         Ok(())
@@ -192,11 +210,11 @@ impl Handle {
     /// Like [`Handle::serve_peer`], for any kind of connection.
     #[doc(hidden)]
     pub fn serve_peer_stream(&self, stream: kvorum_tls::Stream) {
-        let shared = Arc::clone(&self.shared);
-        self.shared.spawn(async move {
+        let (server, timing) = (Arc::clone(&self.parts.server), self.parts.timing);
+        self.parts.tasks.spawn(async move {
             let address = stream.socket().remote_address().ok().flatten();
-            match host::accept(stream, &shared.timing) {
-                Ok(stream) => transport::serve(shared, stream, address).await,
+            match host::accept(stream, &timing) {
+                Ok(stream) => server.serve(stream, address).await,
                 Err(error) => tracing::warn!(%error, "failed to pass a peer connection to Raft"),
             }
         });
@@ -205,42 +223,36 @@ impl Handle {
     /// Like [`Handle::serve_peer`], for a member from [`crate::start_simulated`].
     #[doc(hidden)]
     pub fn serve_simulated_peer(&self, stream: PeerStream) {
-        self.shared.spawn(transport::serve(Arc::clone(&self.shared), stream, None));
+        self.parts.tasks.spawn(Arc::clone(&self.parts.server).serve(stream, None));
     }
 
-    /// Resolves when this member has learnt that it was removed from the cluster.
+    /// Resolves when this member learns that it has been removed from the cluster.
     pub async fn removed(&self) {
-        // The sender lives as long as this handle.
-        let _ = self.shared.removed.subscribe().wait_for(|removed| *removed).await;
+        self.parts.exit.wait_for_removal().await;
     }
 
     /// Resolves with the reason if the leader's log contradicts entries that this member has committed. The member
     /// accepts no more entries and must stop serving.
     pub async fn diverged(&self) -> String {
-        self.shared.diverged.wait().await.clone()
+        self.parts.exit.diverged.wait().await.clone()
     }
 
-    /// Resolves when this member cannot go on, such as after a failed sync of its log; the process
-    /// must stop then.
+    /// Resolves when this member cannot continue, for example after a failed WAL sync. The process must then exit.
     pub async fn fault(&self) -> Fault {
-        let mut fault = self.shared.fault.subscribe();
-        match fault.wait_for(Option::is_some).await.map(|fault| fault.clone()) {
-            Ok(Some(fault)) => fault,
-            _ => std::future::pending().await,
-        }
+        self.parts.exit.wait_for_fault().await
     }
 
-    /// Hands leadership over, if this member leads and that takes no longer than `hand_over_within`,
-    /// then stops. Everybody who waits is answered [`Error::Stopped`].
-    pub async fn shutdown(&self, hand_over_within: Duration) {
-        let shared = &self.shared;
-        if shared.status().is_leader() && shared.voters().len() > 1 {
-            let outcome = transfer::to_best(shared, Instant::now() + hand_over_within).await;
+    /// Stops this member. A leader first tries for `transfer_timeout` to transfer its leadership. Every waiting request
+    /// fails with [`Error::Stopped`].
+    pub async fn shutdown(&self, transfer_timeout: Duration) {
+        let parts = &self.parts;
+        if parts.status.get().is_leader() && parts.raft.voters().len() > 1 {
+            let outcome = parts.transfer.move_to_best(Instant::now() + transfer_timeout).await;
             if let Err(error) = outcome {
                 tracing::warn!(%error, "leadership transfer failed");
             }
         }
-        shared.stop.cancel();
-        shared.stopped.cancelled().await;
+        parts.tasks.stop.cancel();
+        parts.stopped.cancelled().await;
     }
 }

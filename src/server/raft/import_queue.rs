@@ -1,7 +1,7 @@
 //! Proposes the steps of an import. Concurrent Loads enter the log in order, without waiting for each other's commit.
 
 use kvorum_state::apply::Command;
-use kvorum_state::standby::{Import, Phase};
+use kvorum_state::standby::Import;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -9,8 +9,6 @@ use crate::codec;
 use crate::error::Error;
 use crate::handle::Handle;
 use crate::pending::proposals::Proposed;
-use crate::resources::capacity::IndexMemory;
-use crate::shared::Shared;
 
 /// Applying a staged step takes about this many times its size in memory.
 const STAGED_COPIES: u64 = 4;
@@ -32,18 +30,17 @@ impl ImportQueue {
 
     /// Like [`Handle::propose`], but the caller limits the command's size.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
-        let shared = &self.handle.shared;
+        let parts = &self.handle.parts;
         let load = match command.without_identity() {
             Command::Standby(step) => step.load_range(),
             _ => None,
         };
         if let Some((session, records)) = &load {
             // If the previous Load never comes, the state machine rejects this one.
-            let _ =
-                timeout(shared.timing.election, self.wait_for_turn(shared, *session, records.start)).await;
+            let _ = timeout(parts.timing.election, self.wait_for_turn(*session, records.start)).await;
         }
-        let permit = self.handle.admit(&command).await?;
-        let response = shared.enqueue(command, codec::ENVELOPE_BYTES_MAX, permit)?;
+        let permit = parts.admission.admit(&command).await?;
+        let response = parts.proposals.enqueue(command, codec::ENVELOPE_BYTES_MAX, permit)?;
         if let Some((session, records)) = load {
             self.queued.send_replace((session, records.end));
         }
@@ -53,31 +50,21 @@ impl ImportQueue {
     /// Returns whether a staged step of this size fits the memory limit. One that does not would kill every member,
     /// and again at each replay of the WAL.
     pub fn can_stage(&self, bytes: u64) -> bool {
-        let index = IndexMemory::measure(&self.handle.shared);
-        let deletes = (bytes / DELETE_ENCODED_BYTES).min(self.handle.shared.state.store().key_count());
+        let index = self.handle.parts.admission.capacity.index_memory();
+        let deletes = (bytes / DELETE_ENCODED_BYTES).min(self.handle.parts.state.store().key_count());
         let needed = bytes.saturating_mul(STAGED_COPIES).saturating_add(deletes * DELETE_MEMORY_BYTES);
         needed <= index.available.saturating_sub(index.bytes)
     }
 
     /// Waits until the records before `offset` are queued here or applied.
-    async fn wait_for_turn(&self, shared: &Shared, session: u64, offset: u64) {
-        let (mut queued, mut status) = (self.queued.subscribe(), shared.status.subscribe());
+    async fn wait_for_turn(&self, session: u64, offset: u64) {
+        let parts = &self.handle.parts;
+        let (mut queued, mut status) = (self.queued.subscribe(), parts.status.subscribe());
         let is_applied = |import: Import| (import.session, import.loaded_records) >= (session, offset);
         // The status includes the applied index.
         tokio::select! {
             _ = queued.wait_for(|queued| *queued == (session, offset)) => {}
-            _ = status.wait_for(|_| offset == 0 || shared.state.import().is_some_and(is_applied)) => {}
+            _ = status.wait_for(|_| offset == 0 || parts.state.import().is_some_and(is_applied)) => {}
         }
-    }
-}
-
-/// Logs a change of phase, and restarts the lease timers from the new lease table.
-pub(crate) fn observe_transition(shared: &Shared, import: &Import) {
-    shared.lease_timers.reset();
-    let Import { session, source, revision, loaded_records, missing_leases, .. } = import;
-    match import.phase {
-        Phase::Loading => tracing::info!(session, source, "started import"),
-        Phase::Following => tracing::info!(session, %revision, loaded_records, "loaded imported snapshot"),
-        Phase::Promoted => tracing::info!(session, %revision, missing_leases, "promoted standby cluster"),
     }
 }

@@ -1,39 +1,14 @@
-//! Consensus: openraft behind one [`Handle`]. The only room that names openraft.
+//! Consensus: openraft behind one [`Handle`]. No other crate refers to openraft.
 //!
-//! **A proposal**, in this room's own names. `Handle::propose` encodes the command once, with the
-//! identity (this member, a sequence of its own), puts it into `proposals::Proposals` and waits. On
-//! the Raft thread `submit` takes all that is queued: if we lead, `transport::write` hands each to
-//! openraft for the log of this term only; if not, `transport::forward` carries the batch to the
-//! leader, which does the same and gives back what it refuses. openraft calls `log_store` (append
-//! and go on; the WAL's thread tells it when a batch is durable) and replicates over
-//! `transport::append` meanwhile. Once a quorum has it, every member's `state_machine` applies it,
-//! and the one whose member proposed it answers through `Proposals::answer`. So leader and follower
-//! answer in the same way, and an answer always means that a read here sees the write.
+//! Each directory is a part, and its `mod.rs` explains it. A part owns its state, and `start/wiring.rs` gives it the
+//! pieces of other parts that it uses. A part imports only from the parts below it; ARCHITECTURE.md lists them in
+//! order, and `tests/tidy/imports.rs` checks that. To follow a write or a read, start at `requests/mod.rs`.
 //!
-//! Answers to many cross to the callers' thread together, by `courier`.
+//! **Threads.** All parts run on one thread with its own runtime, so that client requests cannot delay a heartbeat.
+//! Other threads reach it through the tables in `pending/` and through watch channels.
 //!
-//! A proposal is sent once a term, and anew only when it is certain that it is in no log: the leader
-//! refused it, or the first entry of a later term was applied here without it.
-//!
-//! **A linearizable read** joins `read_index`: one round to the leader for all who wait (`leadership`
-//! says what the leader may answer), then `applied` lets them go on. **A change of membership** goes through `change` to the leader, is held
-//! against the rules, and is one log entry. **A checkpoint** is due after so many entries; the state
-//! machine freezes a view, `checkpoint` writes it on another thread, and openraft drops log behind it.
-//!
-//! **A new cluster** is founded by `found`: all first members take in the same entry, and one campaigns.
-//!
-//! **A cluster whose majority is lost** begins anew on one disk by `surgery`, in the next epoch; `transport`
-//! refuses members of another epoch on every link. `salvage` says what a damaged disk still has for that.
-//!
-//! **A leader that dies** breaks every follower's link in the same moment; `failover` asks the others
-//! and campaigns at once when a quorum lost it. A leader that falls silent is noticed by the `election`
-//! timer one to two election timeouts after its last heartbeat.
-//!
-//! **Threads.** Everything here runs on one thread with a runtime of its own, so that no work for
-//! clients can delay a heartbeat; handles talk to it through a table, a list and watches.
-//!
-//! **Positions.** Inside, openraft's: the first entry is 0. Outside ([`Status`], [`Proposed`]) the
-//! clients': the first entry is 1.
+//! **Indexes.** openraft's first entry has index 0. In a *client index*, as in [`Status`] and [`Proposed`], the first
+//! entry is 1.
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
@@ -56,7 +31,6 @@ mod recovery;
 mod replication;
 mod requests;
 mod resources;
-mod shared;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -70,10 +44,11 @@ pub use self::handle::Handle;
 pub use self::host::{Duplex, PeerStream, Simulator};
 #[doc(hidden)]
 pub use self::import_queue::ImportQueue;
-pub use self::lease::TimeToLive;
-pub use self::membership::change::Condition;
-pub use self::monitor::{Role, Status};
+pub use self::lease::batch::TimeToLive;
+pub use self::log::state_machine::OnApplied;
+pub use self::membership::message::Condition;
 pub use self::node::levels::FeatureLevels;
+pub use self::node::status::{Role, Status};
 pub use self::pending::proposals::Proposed;
 pub use self::recovery::force_new_cluster::{Anew, begin_anew};
 #[doc(hidden)]
@@ -82,13 +57,14 @@ pub use self::recovery::position::inspect;
 #[doc(hidden)]
 pub use self::recovery::restore::{create_imported_log, write_imported_checkpoint};
 pub use self::resources::capacity::Resources;
-pub use self::shared::OnApplied;
+pub use self::start::options::Start;
+pub use self::start::start;
 #[doc(hidden)]
 pub use self::start::start_simulated;
-pub use self::start::{Start, start};
 pub use self::timing::Timing;
+#[doc(hidden)]
+pub use self::transport::fuzz::reencode_frames;
+pub use self::transport::message::PREFACE;
 pub use self::transport::peer::PeerState;
 pub use self::transport::probes::ClockDifference;
-#[doc(hidden)]
-pub use self::transport::reencode_frames;
-pub use self::transport::{Names, PREFACE};
+pub use self::transport::resolver::Names;

@@ -1,246 +1,207 @@
-//! What this member knows of its own place in the cluster, as one small value.
+//! Follows openraft's metrics and passes each change on: to the status, the set of peers and the waiting requests.
+//!
+//! A change of leader or membership is handled at once. Log indexes change with every message, so they are published
+//! only once per tick. The tick also times out requests.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_state::apply::State;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio_util::sync::CancellationToken;
 
+use crate::election::heartbeat::{has_lost_quorum, is_sole_voter};
 use crate::error::Error;
-use crate::pending::proposals::Limits;
-use crate::shared::Shared;
+use crate::lease::timers::LeaseTimers;
+use crate::log::Raft;
+use crate::log::store::CommitHint;
+use crate::log::sync_gate::SyncGate;
+use crate::node::election_timer::{ElectionTimer, LeaderContact};
+use crate::node::exit::ExitSignals;
+use crate::node::status::{Role, Status, StatusCell};
+use crate::pending::applied::AppliedIndex;
+use crate::pending::proposals::{Proposals, Timeouts};
+use crate::timing::Timing;
+use crate::transport::peers::Peers;
 use crate::types::{Metrics, RaftTerm, StoredMembership, client_index};
 
-/// Positions in the status, and what a restart knows to be committed, are no older than this.
+/// The published indexes and the commit index in the WAL are at most this old.
 const TICK_MAX: Duration = Duration::from_millis(100);
 
-/// How often a member that is alone looks while nothing is written: only for what nobody foresaw.
-const REST: Duration = Duration::from_secs(1);
+/// How often an idle member without peers wakes up. This is only a safeguard against a missed notification.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Role {
-    Leader,
-    #[default]
-    Follower,
-    Candidate,
-    Learner,
-}
-
-/// Positions are the clients': the first entry is 1, 0 is none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Status {
+pub(crate) struct Monitor {
     pub me: MemberId,
-    pub term: Term,
-    /// None also when the leader has been silent for two election timeouts, or, on the leader
-    /// itself, when no quorum has answered it for that long.
-    pub leader: Option<MemberId>,
-    pub role: Role,
-    pub last_log: LogIndex,
-    pub committed: LogIndex,
-    pub applied: LogIndex,
-    /// Position of the last applied change of members or of their peer URLs; changes may be made
-    /// conditional on it.
-    pub membership_index: LogIndex,
+    pub timing: Timing,
+    pub raft: Raft,
+    pub status: StatusCell,
+    pub state: State,
+    pub applied: Arc<AppliedIndex>,
+    pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub lease_timers: Arc<LeaseTimers>,
+    pub election_timer: ElectionTimer,
+    pub leader_contact: LeaderContact,
+    pub sync_gate: SyncGate,
+    pub commit_hint: CommitHint,
+    pub exit: Arc<ExitSignals>,
+    pub stop: CancellationToken,
 }
 
-impl Status {
-    /// With the positions as they are this moment.
-    pub(crate) fn now(self, shared: &Shared) -> Self {
-        let Ok(raft) = shared.raft() else { return self };
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        self.at(shared, &metrics)
-    }
-
-    fn at(self, shared: &Shared, metrics: &Metrics) -> Self {
-        let applied = LogIndex(shared.applied.index());
-        Self {
-            last_log: LogIndex(metrics.last_log_index.map_or(0, |index| index + 1)),
-            // The metrics are told a moment after the entries are applied.
-            committed: applied.max(LogIndex(client_index(metrics.cluster_committed))),
-            applied,
-            membership_index: shared.state.members().changed_at(),
-            ..self
-        }
-    }
-
-    pub fn is_leader(&self) -> bool {
-        self.leader == Some(self.me)
-    }
-}
-
-/// When the leader was last heard, and since when there is one.
+/// What the monitor's task remembers between updates.
 #[derive(Default)]
-pub(crate) struct LeaderClock(Mutex<Times>);
-
-#[derive(Clone, Copy, Default)]
-struct Times {
-    heard: Option<Instant>,
-    elected: Option<Instant>,
+struct Observed {
+    membership: Arc<StoredMembership>,
+    /// When the current leader was first seen.
+    elected_at: Option<Instant>,
 }
 
-impl LeaderClock {
-    /// Entries or a heartbeat came from a leader.
-    pub(crate) fn hear(&self) {
-        self.0.lock().heard = Some(Instant::now());
-    }
-
-    /// When the present leader was first seen.
-    pub(crate) fn elected(&self) -> Option<Instant> {
-        self.0.lock().elected
-    }
-}
-
-/// Keeps `shared.status` in step with openraft's metrics, and the peers with the membership: who leads
-/// and who belongs at once, positions, which move with every message, now and then.
-pub(crate) async fn follow(shared: Arc<Shared>) {
-    let Ok(raft) = shared.raft() else { return };
-    let metrics = raft.metrics();
-    let (mut elections, mut progress) = (raft.server_metrics(), raft.data_metrics());
-    let mut membership = Arc::default();
-    let mut tick = interval(shared.timing.heartbeat.min(TICK_MAX));
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // Since the last tick.
-    let mut is_quiet = false;
-    loop {
-        let rests = look(&shared, &metrics.borrow_watched(), &mut membership) && is_quiet;
-        tokio::select! {
-            changed = WatchReceiver::changed(&mut elections) => {
-                if changed.is_err() {
-                    // openraft has ended; its last word says why, unless it broke off in the middle of something.
-                    look(&shared, &metrics.borrow_watched(), &mut membership);
-                    if !shared.stop.is_cancelled() {
-                        shared.fail("the Raft task exited unexpectedly".to_owned());
+impl Monitor {
+    /// Runs until Raft stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let metrics = self.raft.metrics();
+        let (mut elections, mut progress) = (self.raft.server_metrics(), self.raft.data_metrics());
+        let mut observed = Observed::default();
+        let mut tick = interval(self.timing.heartbeat.min(TICK_MAX));
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // A tick has run since the last wake-up from idle.
+        let mut has_ticked = false;
+        loop {
+            let is_idle = self.update(&metrics.borrow_watched(), &mut observed) && has_ticked;
+            tokio::select! {
+                changed = WatchReceiver::changed(&mut elections) => {
+                    if changed.is_err() {
+                        // openraft has exited. Its last metrics hold the reason, unless it ended abruptly.
+                        self.update(&metrics.borrow_watched(), &mut observed);
+                        if !self.stop.is_cancelled() {
+                            self.exit.fail("the Raft task exited unexpectedly".to_owned());
+                        }
+                        return;
                     }
-                    return;
+                }
+                // The first branch handles the exit of openraft.
+                _ = timeout(IDLE_INTERVAL, WatchReceiver::changed(&mut progress)), if is_idle => has_ticked = false,
+                now = tick.tick(), if !is_idle => {
+                    self.commit_hint.write();
+                    self.expire_requests(now, observed.elected_at);
+                    has_ticked = true;
                 }
             }
-            // If openraft has ended, the elections tell.
-            _ = timeout(REST, WatchReceiver::changed(&mut progress)), if rests => is_quiet = false,
-            now = tick.tick(), if !rests => {
-                shared.committed_hint.write();
-                give_up_late(&shared, now);
-                is_quiet = true;
+        }
+    }
+
+    /// Returns the published status with up-to-date indexes.
+    pub(crate) fn current_status(&self) -> Status {
+        let status = self.status.get();
+        self.with_indexes(status, &self.raft.metrics().borrow_watched())
+    }
+
+    /// Returns whether this member may stop ticking while nothing is written.
+    fn update(&self, metrics: &Metrics, observed: &mut Observed) -> bool {
+        if let Err(fatal) = &metrics.running_state
+            && !self.stop.is_cancelled()
+        {
+            self.exit.fail(fatal.to_string());
+        }
+        if !Arc::ptr_eq(&observed.membership, &metrics.membership_config) {
+            observed.membership = Arc::clone(&metrics.membership_config);
+            self.peers.update(observed.membership.membership());
+        }
+        let is_leader = metrics.state == ServerState::Leader;
+        self.sync_gate.set_needs_followers(is_leader && !is_sole_voter(self.me, metrics));
+        // The only member of a cluster sends no heartbeats and cannot lose its leader.
+        let may_idle =
+            is_leader && metrics.membership_config.membership().nodes().all(|(id, _)| *id == self.me);
+        self.raft.runtime_config().tick(!may_idle);
+        let status = self.status_from(metrics);
+        let previous = self.status.publish(status);
+        if (previous.leader, previous.term) != (status.leader, status.term) {
+            observed.elected_at = status.leader.map(|_| Instant::now());
+            self.on_leader_change(&status);
+        }
+        may_idle
+    }
+
+    fn on_leader_change(&self, status: &Status) {
+        match status.leader {
+            Some(leader) => tracing::info!(%leader, term = %status.term, "leader elected"),
+            None => tracing::warn!(term = %status.term, "no leader"),
+        }
+        if !status.is_leader() {
+            self.lease_timers.interrupt();
+        }
+        self.proposals.unpark();
+    }
+
+    fn status_from(&self, metrics: &Metrics) -> Status {
+        let role = match metrics.state {
+            ServerState::Leader => Role::Leader,
+            ServerState::Candidate => Role::Candidate,
+            ServerState::Follower => Role::Follower,
+            ServerState::Learner | ServerState::Shutdown => Role::Learner,
+        };
+        let is_leader_lost = match role {
+            Role::Leader => has_lost_quorum(self.me, metrics, &self.election_timer, &self.timing),
+            _ => self.leader_contact.is_silent_for(2 * self.timing.election),
+        };
+        let status = Status {
+            me: self.me,
+            term: client_term(metrics),
+            leader: metrics.current_leader.filter(|_| !is_leader_lost),
+            role: if role == Role::Leader && is_leader_lost { Role::Follower } else { role },
+            ..Status::default()
+        };
+        self.with_indexes(status, metrics)
+    }
+
+    fn with_indexes(&self, status: Status, metrics: &Metrics) -> Status {
+        let applied = LogIndex(self.applied.index());
+        Status {
+            last_log: LogIndex(metrics.last_log_index.map_or(0, |index| index + 1)),
+            // openraft updates its metrics shortly after the entries are applied.
+            committed: applied.max(LogIndex(client_index(metrics.cluster_committed))),
+            applied,
+            membership_index: self.state.members().changed_at(),
+            ..status
+        }
+    }
+
+    fn expire_requests(&self, now: Instant, elected_at: Option<Instant>) {
+        self.applied.expire(now);
+        self.proposals.unpark();
+        let status = self.status.get();
+        let timeouts = Timeouts {
+            request: self.timing.request_timeout(),
+            // By then the status no longer names a leader that has died.
+            link_lost: 3 * self.timing.election,
+            leader_term: status.leader.map(|_| status.term.0),
+        };
+        self.proposals.expire(now, timeouts, |since| self.timeout_error(since, elected_at));
+    }
+
+    /// As etcd does, attributes a timeout to a leader failure or a lost connection if possible.
+    fn timeout_error(&self, proposed_at: Instant, elected_at: Option<Instant>) -> Error {
+        if let Some(elected_at) = elected_at {
+            let failed_at = elected_at.checked_sub(2 * self.timing.election).unwrap_or(elected_at);
+            if failed_at < proposed_at && proposed_at < elected_at {
+                return Error::TimeoutLeaderFailure;
             }
         }
+        let is_connected = match self.status.get().leader {
+            None => true,
+            Some(leader) if leader == self.me => self.peers.is_quorum_connected_since(proposed_at),
+            Some(leader) => self.peers.is_connected_since(leader, proposed_at),
+        };
+        if is_connected { Error::Timeout } else { Error::TimeoutConnectionLost }
     }
 }
 
-/// Whether this member may rest while nothing is written.
-fn look(shared: &Arc<Shared>, metrics: &Metrics, membership: &mut Arc<StoredMembership>) -> bool {
-    if let Err(fatal) = &metrics.running_state
-        && !shared.stop.is_cancelled()
-    {
-        shared.fail(fatal.to_string());
-    }
-    if !Arc::ptr_eq(membership, &metrics.membership_config) {
-        *membership = Arc::clone(&metrics.membership_config);
-        shared.peers.follow(shared, membership.membership());
-    }
-    let leads = metrics.state == ServerState::Leader;
-    shared.flushed.needs_others(leads && !is_alone(shared, metrics));
-    // Whoever is the only member has nobody to show itself to and no leader to miss.
-    let may_rest = leads && metrics.membership_config.membership().nodes().all(|(id, _)| *id == shared.me);
-    if let Ok(raft) = shared.raft() {
-        raft.runtime_config().tick(!may_rest);
-    }
-    let status = read(shared, metrics);
-    let mut before = status;
-    shared.status.send_if_modified(|present| {
-        before = mem::replace(present, status);
-        before != status
-    });
-    if (before.leader, before.term) != (status.leader, status.term) {
-        leader_changed(shared, &status);
-    }
-    may_rest
-}
-
-fn leader_changed(shared: &Arc<Shared>, status: &Status) {
-    shared.leader_clock.0.lock().elected = status.leader.map(|_| Instant::now());
-    match status.leader {
-        Some(leader) => tracing::info!(%leader, term = %status.term, "leader elected"),
-        None => tracing::warn!(term = %status.term, "no leader"),
-    }
-    if !status.is_leader() {
-        shared.lease_timers.interrupt();
-    }
-    shared.proposals.unpark();
-}
-
-fn read(shared: &Shared, metrics: &Metrics) -> Status {
-    let role = match metrics.state {
-        ServerState::Leader => Role::Leader,
-        ServerState::Candidate => Role::Candidate,
-        ServerState::Follower => Role::Follower,
-        ServerState::Learner | ServerState::Shutdown => Role::Learner,
-    };
-    let silent =
-        if role == Role::Leader { has_lost_quorum(shared, metrics) } else { is_leader_silent(shared) };
-    let status = Status {
-        me: shared.me,
-        term: term(metrics),
-        leader: metrics.current_leader.filter(|_| !silent),
-        role: if role == Role::Leader && silent { Role::Follower } else { role },
-        ..Status::default()
-    };
-    status.at(shared, metrics)
-}
-
-/// None before a member that joins has heard of the cluster, although openraft counts from the first.
-fn term(metrics: &Metrics) -> Term {
-    let is_unheard = metrics.last_log_index.is_none() && metrics.current_term == RaftTerm::default();
-    if is_unheard { Term(0) } else { Term(metrics.current_term.0) }
-}
-
-fn is_leader_silent(shared: &Shared) -> bool {
-    shared.leader_clock.0.lock().heard.is_none_or(|heard| heard.elapsed() > 2 * shared.timing.election)
-}
-
-/// Nobody else votes.
-fn is_alone(shared: &Shared, metrics: &Metrics) -> bool {
-    metrics.membership_config.voter_ids().all(|voter| voter == shared.me)
-}
-
-pub(crate) fn has_lost_quorum(shared: &Shared, metrics: &Metrics) -> bool {
-    // Before the first answer, the silence counts from the election.
-    let silence = match metrics.last_quorum_acked {
-        Some(acked) => Some(openraft::Instant::elapsed(&*acked)),
-        None => shared.election_timer.started().map(|elected| elected.elapsed()),
-    };
-    !is_alone(shared, metrics) && silence.is_some_and(|silence| silence > 2 * shared.timing.election)
-}
-
-fn give_up_late(shared: &Shared, now: Instant) {
-    shared.applied.give_up_late(now);
-    shared.proposals.unpark();
-    let status = shared.status();
-    let limits = Limits {
-        patience: shared.request_timeout(),
-        // By then a leader that is gone has been given up, too.
-        grace: 3 * shared.timing.election,
-        leading: status.leader.map(|_| status.term.0),
-    };
-    shared.proposals.give_up_late(now, limits, |since| why_late(shared, since));
-}
-
-/// etcd's refinement of a timeout: was it the leader's failure, or a lost connection?
-fn why_late(shared: &Shared, since: Instant) -> Error {
-    if let Some(elected) = shared.leader_clock.elected() {
-        let lost = elected.checked_sub(2 * shared.timing.election).unwrap_or(elected);
-        if lost < since && since < elected {
-            return Error::TimeoutLeaderFailure;
-        }
-    }
-    let status = shared.status();
-    let connected = match status.leader {
-        None => true,
-        Some(leader) if leader == shared.me => shared.peers.connects_quorum_since(since),
-        Some(leader) => shared.peers.connected_since(leader, since),
-    };
-    if connected { Error::Timeout } else { Error::TimeoutConnectionLost }
+/// Returns 0 until a joining member has heard from the cluster, although openraft starts at the first term.
+fn client_term(metrics: &Metrics) -> Term {
+    let is_new = metrics.last_log_index.is_none() && metrics.current_term == RaftTerm::default();
+    if is_new { Term(0) } else { Term(metrics.current_term.0) }
 }

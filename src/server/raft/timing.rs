@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 /// The values of `--heartbeat-interval` and `--election-timeout`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
@@ -17,6 +19,15 @@ impl Timing {
     /// make DNS, TCP retransmission or a busy machine faster.
     fn scaled(&self, count: u32) -> Duration {
         count * self.election.max(Duration::from_secs(1))
+    }
+
+    /// The limit for a client request. As in etcd, it allows 5 s for disk and network, and two elections.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        Duration::from_secs(5) + 2 * self.election
+    }
+
+    pub(crate) fn request_deadline(&self) -> Instant {
+        Instant::now() + self.request_timeout()
     }
 
     /// The limit for the TCP handshake and ours, which take two round trips.

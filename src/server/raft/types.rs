@@ -1,4 +1,4 @@
-//! openraft fixed to our types, once. Nothing outside this room names openraft.
+//! openraft's type configuration. No other crate refers to openraft.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use openraft::raft::responder::Responder;
 use openraft::vote::leader_id_std;
 use openraft::{OptionalSend, RaftTypeConfig, TokioRuntime};
 
-/// One leader a term, so that a log position is (term, index), which is what etcd's `raft_term` means.
+/// Allows one leader per term, so that a log ID is (term, index), as with etcd's `raft_term`.
 pub(crate) type LeaderId = leader_id_std::LeaderId<RaftTerm, MemberId>;
 pub(crate) type CommittedLeaderId = leader_id_std::CommittedLeaderId<RaftTerm>;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
@@ -20,21 +20,21 @@ pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId,
 pub(crate) type Payload = openraft::EntryPayload<Proposal, MemberId, Member>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, MemberId, Member>;
-pub(crate) type Snapshot =
-    openraft::Snapshot<CommittedLeaderId, MemberId, Member, crate::log::checkpoint::SnapshotData>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::log::state_machine::StateMachine>;
+pub(crate) type MetricsReceiver = openraft::type_config::alias::WatchReceiverOf<TypeConfig, Metrics>;
+
+/// The maximum number of entries in one append.
+pub(crate) const APPEND_ENTRIES_MAX: u64 = 4096;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Proposal;
-    /// Answers go from the state machine to [`crate::pending::proposals`] directly; openraft carries none.
+    /// The state machine responds directly through [`crate::pending::proposals`].
     type R = ();
     type NodeId = MemberId;
-    /// What a member was when it was added. It never changes afterwards: names and URLs that do
-    /// change live in the replicated state.
+    /// The member's record at the time it was added. It never changes; current names and URLs are replicated state.
     type Node = Member;
     type Term = RaftTerm;
     type LeaderId = LeaderId;
@@ -43,7 +43,7 @@ impl RaftTypeConfig for TypeConfig {
     type Entry = Entry;
     type AsyncRuntime = TokioRuntime;
     type Responder<T>
-        = OnAnswer<T>
+        = ResponseCallback<T>
     where
         T: OptionalSend + 'static;
     type Batch<T>
@@ -53,8 +53,8 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// A term as openraft counts it. A cluster's first entry lies at the default term and its first election
-/// is for the next ([`crate::membership::bootstrap`]): 1 and 2, as in etcd.
+/// As in etcd, a cluster's first entry has term 1, the default, and its first election is for term 2 (see
+/// [`crate::membership::bootstrap`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RaftTerm(pub u64);
 
@@ -80,8 +80,8 @@ impl openraft::vote::RaftTerm for RaftTerm {
     }
 }
 
-/// An encoded [`kvorum_state::apply::Envelope`] as the log, the peers and apply carry it
-/// (with the kind byte of [`crate::codec`] in front, so that nobody copies it again).
+/// An encoded [`kvorum_state::apply::Envelope`]. It already starts with the kind byte of [`crate::codec`], so the log
+/// and the transport need no copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposal(pub Bytes);
 
@@ -91,22 +91,22 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// Calls a closure with openraft's answer to a write. We only want to hear of refusals.
-pub(crate) struct OnAnswer<T>(Box<dyn FnOnce(T) + Send>);
+/// Calls a closure with the result of a write to openraft.
+pub(crate) struct ResponseCallback<T>(Box<dyn FnOnce(T) + Send>);
 
-impl<T> OnAnswer<T> {
+impl<T> ResponseCallback<T> {
     pub(crate) fn new(call: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(call))
     }
 }
 
-impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for OnAnswer<T> {
+impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for ResponseCallback<T> {
     fn on_complete(self, result: T) {
         (self.0)(result);
     }
 }
 
-/// The log position as clients see it: the first entry is 1; 0 is before any entry.
+/// Converts a log ID to a client index, where the first entry is 1 and 0 means none.
 pub(crate) fn client_index(position: Option<LogId>) -> u64 {
     position.map_or(0, |position| position.index + 1)
 }

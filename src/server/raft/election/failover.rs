@@ -1,14 +1,14 @@
-//! Electing at once when the leader's process dies, instead of waiting for its silence to be noticed.
+//! Fast failover: elects a new leader as soon as a quorum has lost its connections to the old one.
 //!
-//! When a process ends its kernel closes its connections, so every follower's link to it breaks in
-//! the same moment. One broken link proves nothing, and a campaign that skips the leader's lease
-//! would depose a healthy leader. So a follower first asks the other voters whether their link to
-//! the same leader of the same term is down too, and campaigns only when they are a quorum together.
-//! A voter lets such a campaign pass the lease only while its own link is down ([`is_lost`]); the
-//! leader never does. The follower with the longest log goes first.
+//! When a process exits, the kernel closes its connections, so every follower's link to it breaks at once. One broken
+//! link proves nothing, and a campaign that ignores the leader lease could depose a healthy leader. So a follower
+//! first asks the other voters whether they have lost the same leader in the same term, and campaigns only if they
+//! form a quorum with it. A voter waives the lease only while its own link is down ([`Failover::has_lost_leader`]),
+//! and the leader never does. The follower with the longest log campaigns first.
 //!
 //! The same steps replace a leader that is alive but cannot be dialed. Its heartbeats still arrive over its own
-//! connections, but the followers' reads and writes need theirs. [`withholds_pre_vote`] keeps it from winning again.
+//! connections, but the followers' reads and writes need theirs. [`Failover::withholds_pre_vote`] keeps it from
+//! winning again.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -17,163 +17,155 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kvorum_core::types::{MemberId, Term};
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::monitor::Status;
-use crate::shared::Shared;
-use crate::transport::{Reply, Request};
+use super::vote_floor::VoteFloor;
+use crate::log::{Raft, RaftExt};
+use crate::node::status::{Status, StatusCell};
+use crate::timing::Timing;
+use crate::transport::message::{Leadership, Reply, Request};
+use crate::transport::peers::Peers;
 use crate::types::LogId;
 
-/// A leadership that may have ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Leadership {
-    pub leader: MemberId,
-    pub term: u64,
-}
-
-impl Leadership {
-    fn of_another(status: &Status) -> Option<Self> {
-        let leader = status.leader.filter(|leader| *leader != status.me)?;
-        Some(Self { leader, term: status.term.0 })
-    }
-}
-
-/// The highest term that anybody asked this member to vote for. Known the moment the request comes,
-/// before the vote itself is durable and shows in the status.
-#[derive(Default)]
-pub(crate) struct Campaigns(AtomicU64);
-
-impl Campaigns {
-    pub(crate) fn hear(&self, term: u64) {
-        self.0.fetch_max(term, Ordering::AcqRel);
-    }
-
-    fn is_any_after(&self, term: u64) -> bool {
-        self.0.load(Ordering::Acquire) > term
-    }
-}
-
-/// Watches the link to the leader for the member's whole life.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut status = shared.status.subscribe();
-    loop {
-        let is_following = |status: &Status| Leadership::of_another(status).is_some();
-        let followed = status.wait_for(is_following).await.map(|status| Leadership::of_another(&status));
-        let Ok(Some(followed)) = followed else { return };
-        let over = |status: &Status| Leadership::of_another(status) != Some(followed);
-        tokio::select! {
-            _ = status.wait_for(over) => {}
-            () = follow(&shared, followed) => {}
-        }
-    }
-}
-
-/// Follows one leader; returns when its link broke and is up again.
-async fn follow(shared: &Arc<Shared>, followed: Leadership) {
-    let Some(peer) = shared.peers.get(followed.leader) else {
-        return sleep(shared.timing.heartbeat).await;
-    };
-    peer.forward.connect();
-    // The links to a new leader may still be coming up.
-    let _ = timeout(shared.timing.dial_timeout(), peer.until_usable()).await;
-    peer.until_unusable().await;
-    // The others may be slow to notice or to answer. A campaign changes the term and ends this.
-    let mut agreed_at = None;
-    while !peer.is_usable() {
-        if shared.voters().contains(&shared.me)
-            && shared.vote_floor.admits(last_position(shared))
-            && let Some(ranks) = ask_quorum(shared, followed).await
-        {
-            // The voter with the longest log or the lowest ID goes first, and syncs its own vote before it asks
-            // for ours. Ranks are compared in each round, because the leader's last entries may still arrive.
-            let own = (last_position(shared), Reverse(shared.me));
-            let waited = agreed_at.get_or_insert_with(Instant::now).elapsed();
-            if ranks.iter().all(|rank| *rank < own) || waited >= shared.timing.election * 3 / 4 {
-                campaign(shared, followed).await;
-            }
-        }
-        sleep(shared.timing.heartbeat).await;
-    }
-}
-
-async fn campaign(shared: &Shared, lost: Leadership) {
-    let Ok(raft) = shared.raft() else { return };
-    // Two campaigns at once would only split the votes.
-    if shared.status().term != Term(lost.term) || shared.campaigns.is_any_after(lost.term) {
-        return;
-    }
-    // The status shows the new term only after the vote is synced. Do not campaign again meanwhile.
-    shared.campaigns.hear(lost.term + 1);
-    tracing::info!(leader = %lost.leader, term = lost.term, "starting an election because a quorum lost its connections to the leader");
-    if let Err(error) = raft.trigger().elect(false).await {
-        tracing::debug!(%error, "cannot campaign");
-    }
-}
-
-/// Returns the ranks of the other voters that have lost the leader, if they form a quorum with this member.
-async fn ask_quorum(shared: &Shared, lost: Leadership) -> Option<Vec<Rank>> {
-    let voters = shared.voters();
-    let quorum = voters.len() / 2 + 1;
-    let others = voters.into_iter().filter(|voter| *voter != shared.me && *voter != lost.leader);
-    let mut asked: FuturesUnordered<_> = others.map(|voter| ask(shared, voter, lost)).collect();
-    let mut agreed = Vec::new();
-    while agreed.len() + 1 < quorum {
-        agreed.extend(asked.next().await?);
-    }
-    // A voter that responds a little later may rank higher, and two campaigns would split the vote.
-    let remaining = async {
-        while let Some(rank) = asked.next().await {
-            agreed.extend(rank);
-        }
-    };
-    let _ = timeout(shared.timing.heartbeat / 2, remaining).await;
-    Some(agreed)
-}
-
+/// The voter with the highest rank campaigns first: the one with the longest log, and then the lowest ID.
 type Rank = (Option<LogId>, Reverse<MemberId>);
 
-/// The place in the queue of a voter that has lost its link too; none of one that has not.
-async fn ask(shared: &Shared, voter: MemberId, lost: Leadership) -> Option<Rank> {
-    let peer = shared.peers.get(voter).filter(|peer| peer.control.is_up())?;
-    match peer.control.request(Request::Lost(lost), shared.timing.election).await {
-        Ok(Reply::Lost { yes: true, last }) => Some((last, Reverse(voter))),
-        _ => None,
-    }
+pub(crate) struct Failover {
+    pub me: MemberId,
+    pub timing: Timing,
+    pub raft: Raft,
+    pub status: StatusCell,
+    pub peers: Arc<Peers>,
+    pub vote_floor: VoteFloor,
+    /// The highest term of any known campaign. The status shows that term only after the vote is durable.
+    pub campaign_term: AtomicU64,
 }
 
-/// The answer to a voter that asks. Its news may be faster than ours, so we wait a moment for our
-/// own link to break.
-pub(crate) async fn for_peer(shared: &Shared, lost: Leadership) -> Reply {
-    let breaks = async {
-        match shared.peers.get(lost.leader) {
-            Some(peer) => peer.until_unusable().await,
-            None => std::future::pending().await,
+/// Returns the current leadership, unless there is no leader or this member leads.
+fn followed(status: &Status) -> Option<Leadership> {
+    let leader = status.leader.filter(|leader| *leader != status.me)?;
+    Some(Leadership { leader, term: status.term.0 })
+}
+
+impl Failover {
+    /// Watches the links to each leader until the member stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut status = self.status.subscribe();
+        loop {
+            let current =
+                status.wait_for(|status| followed(status).is_some()).await.map(|status| followed(&status));
+            let Ok(Some(current)) = current else { return };
+            tokio::select! {
+                _ = status.wait_for(|status| followed(status) != Some(current)) => {}
+                () = self.watch_leader(current) => {}
+            }
         }
-    };
-    let status = shared.status();
-    let same_term = status.term.0 == lost.term && lost.leader != shared.me;
-    let yes = same_term && timeout(shared.timing.heartbeat / 2, breaks).await.is_ok();
-    Reply::Lost { yes, last: last_position(shared) }
-}
+    }
 
-/// Whether our link to the leader that we follow is down, so that a campaign may pass its lease.
-pub(crate) fn is_lost(shared: &Shared) -> bool {
-    let followed = Leadership::of_another(&shared.status());
-    followed.and_then(|followed| shared.peers.get(followed.leader)).is_some_and(|peer| !peer.is_usable())
-}
+    /// Returns when the link to the leader has broken and recovered.
+    async fn watch_leader(&self, leadership: Leadership) {
+        let Some(peer) = self.peers.get(leadership.leader) else {
+            return sleep(self.timing.heartbeat).await;
+        };
+        peer.forward.connect();
+        // The links to a new leader may still be coming up.
+        let _ = timeout(self.timing.dial_timeout(), peer.until_usable()).await;
+        peer.until_unusable().await;
+        // The other voters may be slow to notice or to respond. A campaign changes the term, which cancels this loop.
+        let mut agreed_at = None;
+        while !peer.is_usable() {
+            if self.raft.voters().contains(&self.me)
+                && self.vote_floor.admits(self.raft.last_log_id())
+                && let Some(ranks) = self.ask_quorum(leadership).await
+            {
+                // The voter with the highest rank syncs its own vote before it asks for ours. Ranks are compared in
+                // each round, because the leader's last entries may still arrive.
+                let own = (self.raft.last_log_id(), Reverse(self.me));
+                let waited = agreed_at.get_or_insert_with(Instant::now).elapsed();
+                if ranks.iter().all(|rank| *rank < own) || waited >= self.timing.election * 3 / 4 {
+                    self.campaign(leadership).await;
+                }
+            }
+            sleep(self.timing.heartbeat).await;
+        }
+    }
 
-/// Returns whether to refuse a pre-vote, because this member cannot dial the candidate but can dial a quorum without it.
-pub(crate) async fn withholds_pre_vote(shared: &Shared, candidate: MemberId) -> bool {
-    let Some(peer) = shared.peers.get(candidate) else { return false };
-    let voters = shared.voters();
-    let is_usable =
-        |id: &&MemberId| **id == shared.me || shared.peers.get(**id).is_some_and(|peer| peer.is_usable());
-    // A candidate that has just started is being dialed back.
-    voters.iter().filter(is_usable).count() > voters.len() / 2
-        && timeout(shared.timing.heartbeat, peer.until_usable()).await.is_err()
-}
+    pub(super) fn record_campaign(&self, term: u64) {
+        self.campaign_term.fetch_max(term, Ordering::AcqRel);
+    }
 
-pub(crate) fn last_position(shared: &Shared) -> Option<LogId> {
-    shared.raft().ok()?.data_metrics().borrow_watched().last_log
+    async fn campaign(&self, lost: Leadership) {
+        // A second campaign would only split the vote.
+        if self.status.get().term != Term(lost.term) || self.campaign_term.load(Ordering::Acquire) > lost.term
+        {
+            return;
+        }
+        // The status shows the new term only after the vote is synced. Do not campaign again meanwhile.
+        self.record_campaign(lost.term + 1);
+        tracing::info!(leader = %lost.leader, term = lost.term, "starting an election because a quorum lost its connections to the leader");
+        if let Err(error) = self.raft.trigger().elect(false).await {
+            tracing::debug!(%error, "cannot campaign");
+        }
+    }
+
+    /// Returns the ranks of the other voters that have lost the leader, if they form a quorum with this member.
+    async fn ask_quorum(&self, lost: Leadership) -> Option<Vec<Rank>> {
+        let voters = self.raft.voters();
+        let quorum = voters.len() / 2 + 1;
+        let others = voters.into_iter().filter(|voter| *voter != self.me && *voter != lost.leader);
+        let mut responses: FuturesUnordered<_> = others.map(|voter| self.ask_voter(voter, lost)).collect();
+        let mut agreed = Vec::new();
+        while agreed.len() + 1 < quorum {
+            agreed.extend(responses.next().await?);
+        }
+        // A voter that responds a little later may rank higher, and two campaigns would split the vote.
+        let remaining = async {
+            while let Some(rank) = responses.next().await {
+                agreed.extend(rank);
+            }
+        };
+        let _ = timeout(self.timing.heartbeat / 2, remaining).await;
+        Some(agreed)
+    }
+
+    /// Returns the voter's rank if it has lost the leader too.
+    async fn ask_voter(&self, voter: MemberId, lost: Leadership) -> Option<Rank> {
+        let peer = self.peers.get(voter).filter(|peer| peer.control.is_up())?;
+        match peer.control.request(Request::LeaderLost(lost), self.timing.election).await {
+            Ok(Reply::LeaderLost { is_lost: true, last }) => Some((last, Reverse(voter))),
+            _ => None,
+        }
+    }
+
+    /// Responds to a voter that has lost the leader. That voter may have noticed first, so this waits briefly for this
+    /// member's own link to break.
+    pub(crate) async fn serve(&self, lost: Leadership) -> Reply {
+        let link_breaks = async {
+            match self.peers.get(lost.leader) {
+                Some(peer) => peer.until_unusable().await,
+                None => std::future::pending().await,
+            }
+        };
+        let is_followed = self.status.get().term.0 == lost.term && lost.leader != self.me;
+        let is_lost = is_followed && timeout(self.timing.heartbeat / 2, link_breaks).await.is_ok();
+        Reply::LeaderLost { is_lost, last: self.raft.last_log_id() }
+    }
+
+    /// Returns whether the link to the current leader is down, in which case a candidate may ignore its lease.
+    pub(crate) fn has_lost_leader(&self) -> bool {
+        let leader = followed(&self.status.get()).and_then(|followed| self.peers.get(followed.leader));
+        leader.is_some_and(|peer| !peer.is_usable())
+    }
+
+    /// Returns whether to refuse a pre-vote, because this member cannot dial the candidate but can dial a quorum
+    /// without it.
+    pub(crate) async fn withholds_pre_vote(&self, candidate: MemberId) -> bool {
+        let Some(peer) = self.peers.get(candidate) else { return false };
+        let voters = self.raft.voters();
+        let is_usable =
+            |id: &&MemberId| **id == self.me || self.peers.get(**id).is_some_and(|peer| peer.is_usable());
+        // A candidate that has just started is being dialed back.
+        voters.iter().filter(is_usable).count() > voters.len() / 2
+            && timeout(self.timing.heartbeat, peer.until_usable()).await.is_err()
+    }
 }

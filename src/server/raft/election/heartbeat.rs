@@ -1,4 +1,4 @@
-//! The leader's periodic work: it sends heartbeats, and makes way if it has no quorum or its disk hangs.
+//! The leader's heartbeats. A leader without a quorum, or with a hung disk, must not prevent an election.
 //!
 //! An openraft leader does not step down when it loses its quorum. Its heartbeats would keep the followers that
 //! still receive them from voting, so it sends only an occasional one until a quorum responds again.
@@ -6,64 +6,102 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_core::types::MemberId;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::election::transfer;
-use crate::monitor as status;
-use crate::shared::Shared;
-use crate::types::client_index;
+use super::transfer::LeaderTransfer;
+use crate::log::{Raft, RaftExt};
+use crate::node::election_timer::ElectionTimer;
+use crate::node::tasks::Tasks;
+use crate::timing::Timing;
+use crate::transport::peers::Peers;
+use crate::types::{Metrics, client_index};
 
-/// Runs until Raft stops. It sleeps unless this member leads other members.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let Ok(raft) = shared.raft() else { return };
-    let (mut elections, metrics) = (raft.server_metrics(), raft.metrics());
-    let mut tick = interval(shared.timing.heartbeat);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut probe, mut stall) = (QuorumProbe::default(), StallDetector::default());
-    loop {
-        let leads_others = {
-            let seen = elections.borrow_watched();
-            let mut members = seen.membership_config.membership().nodes();
-            seen.state == ServerState::Leader && members.any(|(id, _)| *id != shared.me)
-        };
-        if !leads_others {
-            (probe, stall) = Default::default();
-            if WatchReceiver::changed(&mut elections).await.is_err() {
+pub(crate) struct Heartbeats {
+    pub me: MemberId,
+    pub timing: Timing,
+    pub raft: Raft,
+    pub election_timer: ElectionTimer,
+    pub peers: Arc<Peers>,
+    pub transfer: Arc<LeaderTransfer>,
+    pub tasks: Tasks,
+}
+
+impl Heartbeats {
+    /// Runs until Raft stops. It sleeps unless this member leads other members.
+    pub(crate) async fn run(self) {
+        let raft = &self.raft;
+        let (mut elections, metrics) = (raft.server_metrics(), raft.metrics());
+        let mut tick = interval(self.timing.heartbeat);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut probe, mut stall) = (QuorumProbe::default(), StallDetector::default());
+        loop {
+            let leads_others = {
+                let current = elections.borrow_watched();
+                let mut members = current.membership_config.membership().nodes();
+                current.state == ServerState::Leader && members.any(|(id, _)| *id != self.me)
+            };
+            if !leads_others {
+                (probe, stall) = Default::default();
+                if WatchReceiver::changed(&mut elections).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            tick.tick().await;
+            let now = Instant::now();
+            let (has_quorum, synced) = {
+                let metrics = metrics.borrow_watched();
+                let synced = metrics.replication.as_ref().and_then(|all| *all.get(&self.me)?);
+                (
+                    !has_lost_quorum(self.me, &metrics, &self.election_timer, &self.timing),
+                    client_index(synced),
+                )
+            };
+            if has_quorum {
+                probe = QuorumProbe::default();
+                if stall.is_stalled(now, synced, raft.committed_index(), self.timing.stall_timeout()) {
+                    self.tasks.spawn(resign(Arc::clone(&self.transfer)));
+                }
+            } else if !probe.is_due(
+                now,
+                self.peers.is_quorum_connected_since(now),
+                self.timing.quorum_probe_interval(),
+            ) {
+                continue;
+            }
+            if raft.trigger().heartbeat().await.is_err() {
                 return;
             }
-            continue;
-        }
-        tick.tick().await;
-        let now = Instant::now();
-        let (has_quorum, synced) = {
-            let metrics = metrics.borrow_watched();
-            let synced = metrics.replication.as_ref().and_then(|all| *all.get(&shared.me)?);
-            (!status::has_lost_quorum(&shared, &metrics), client_index(synced))
-        };
-        if has_quorum {
-            probe = QuorumProbe::default();
-            if stall.is_stalled(now, synced, shared.committed(), shared.timing.stall_timeout()) {
-                shared.spawn(resign(Arc::clone(&shared)));
-            }
-        } else if !probe.is_due(
-            now,
-            shared.peers.connects_quorum_since(now),
-            shared.timing.quorum_probe_interval(),
-        ) {
-            continue;
-        }
-        if raft.trigger().heartbeat().await.is_err() {
-            return;
         }
     }
 }
 
+pub(crate) fn is_sole_voter(me: MemberId, metrics: &Metrics) -> bool {
+    metrics.membership_config.voter_ids().all(|voter| voter == me)
+}
+
+/// Returns whether no quorum has responded to this leader for two election timeouts.
+pub(crate) fn has_lost_quorum(
+    me: MemberId,
+    metrics: &Metrics,
+    timer: &ElectionTimer,
+    timing: &Timing,
+) -> bool {
+    // Before the first response, the silence counts from the election.
+    let silence = match metrics.last_quorum_acked {
+        Some(acked) => Some(openraft::Instant::elapsed(&*acked)),
+        None => timer.started().map(|elected| elected.elapsed()),
+    };
+    !is_sole_voter(me, metrics) && silence.is_some_and(|silence| silence > 2 * timing.election)
+}
+
 /// The followers commit without this member's disk, but its unsynced entries pile up in memory.
-async fn resign(shared: Arc<Shared>) {
+async fn resign(transfer: Arc<LeaderTransfer>) {
     tracing::warn!("the WAL sync is stalled; giving up leadership");
-    if let Err(error) = transfer::to_best(&shared, shared.request_deadline()).await {
+    if let Err(error) = transfer.move_to_best(transfer.timing.request_deadline()).await {
         tracing::warn!(%error, "leadership transfer was not confirmed");
     }
 }

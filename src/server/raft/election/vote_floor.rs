@@ -5,13 +5,15 @@
 //! reported as committed, or as acknowledged by this member but now missing. It votes only for logs that reach that
 //! entry, its own included. For a member that has lost nothing, this rules out only candidates that cannot win.
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 
 use crate::types::LogId;
 
 /// The entry that a candidate's log must reach. It is not stored, because the disk is what failed.
-#[derive(Default)]
-pub(crate) struct VoteFloor(Mutex<Option<LogId>>);
+#[derive(Clone, Default)]
+pub(crate) struct VoteFloor(Arc<Mutex<Option<LogId>>>);
 
 impl VoteFloor {
     pub(crate) fn raise(&self, entry: Option<LogId>) {

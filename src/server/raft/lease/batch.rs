@@ -4,37 +4,49 @@ use std::sync::Arc;
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LeaseId, MemberId};
+use kvorum_state::apply::State;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
+use super::leader::LeaseLeader;
 use crate::error::Error;
 use crate::host::Host;
-use crate::lease::{TimeToLive, leader};
-use crate::shared::Shared;
+use crate::node::status::StatusCell;
+use crate::pending::reads::Reads;
+use crate::timing::Timing;
 use crate::transport::lease_message::{LeaseRequest, LeaseStatus, Query};
-use crate::transport::{Reply, Request};
+use crate::transport::message::{Reply, Request};
+use crate::transport::peers::Peers;
 
 /// Keeps requests small, because they share a connection with heartbeats.
 const BATCH_MAX: usize = 4096;
+
+/// The TTL of a lease, in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    pub remaining: i64,
+    pub granted: i64,
+}
 
 type Response = Result<Option<TimeToLive>, Error>;
 type Pending = (Query, oneshot::Sender<Response>);
 
 /// The queries that wait for the next round trip.
-pub(crate) struct Batches {
+pub(crate) struct QueryQueue {
     /// `None` once the member has stopped.
     queue: Mutex<Option<Vec<Pending>>>,
     queued: Notify,
 }
 
-impl Batches {
+impl QueryQueue {
     pub(crate) fn new() -> Self {
         Self { queue: Mutex::new(Some(Vec::new())), queued: Notify::new() }
     }
 
     /// Queues a query now, whether or not the result is polled.
-    pub(crate) fn query(&self, id: LeaseId, renew: bool) -> impl Future<Output = Response> + use<> {
+    pub(crate) fn push(&self, id: LeaseId, renew: bool) -> impl Future<Output = Response> + use<> {
         let (sender, response) = oneshot::channel();
         if let Some(queue) = &mut *self.queue.lock() {
             queue.push((Query { id: id.0, renew }, sender));
@@ -46,47 +58,80 @@ impl Batches {
     }
 }
 
-/// Sends batches until the member stops. Runs on the callers' runtime, where waking them is cheap.
-pub(crate) async fn send_batches(shared: Arc<Shared>, host: Host) {
-    let batches = &shared.lease_batches;
-    while shared.stop.run_until_cancelled(batches.queued.notified()).await.is_some() {
-        let mut queue = batches.queue.lock().replace(Vec::new()).unwrap_or_default().into_iter();
-        let mut tasks = Vec::new();
-        while queue.len() > 0 {
-            let (shared, batch) = (Arc::clone(&shared), queue.by_ref().take(BATCH_MAX).collect());
-            tasks.push(
-                host.spawn(async move { shared.stop.run_until_cancelled(resolve(&shared, batch)).await }),
-            );
-        }
-        // A slow batch continues in the background, so that later renewals still reach the leader in time.
-        let _ = timeout(shared.timing.heartbeat, futures::future::join_all(tasks)).await;
-    }
-    batches.queue.lock().take();
+pub(crate) struct LeaseClient {
+    pub me: MemberId,
+    pub timing: Timing,
+    pub queries: QueryQueue,
+    pub leader: Arc<LeaseLeader>,
+    pub status: StatusCell,
+    pub state: State,
+    pub reads: Arc<Reads>,
+    pub peers: Arc<Peers>,
+    pub stop: CancellationToken,
 }
 
-/// Retries until every query has a result or the request times out.
-async fn resolve(shared: &Shared, mut batch: Vec<Pending>) {
-    let deadline = shared.request_deadline();
-    let mut status = shared.status.subscribe();
-    while !batch.is_empty() && Instant::now() < deadline {
-        let current = *status.borrow_and_update();
-        let attempt = async {
-            let request = LeaseRequest { queries: batch.iter().map(|(query, _)| *query).collect() };
-            let leases = send(shared, current.leader, request).await;
-            if let Some(leases) = leases.filter(|leases| leases.len() == batch.len()) {
-                batch = batch.drain(..).zip(leases).filter_map(respond).collect();
+impl LeaseClient {
+    /// Sends batches until the member stops. Runs on the callers' runtime, where waking them is cheap.
+    pub(crate) async fn send_batches(self: Arc<Self>, host: Host) {
+        let queries = &self.queries;
+        while self.stop.run_until_cancelled(queries.queued.notified()).await.is_some() {
+            let mut queue = queries.queue.lock().replace(Vec::new()).unwrap_or_default().into_iter();
+            let mut tasks = Vec::new();
+            while queue.len() > 0 {
+                let (client, batch) = (Arc::clone(&self), queue.by_ref().take(BATCH_MAX).collect());
+                tasks.push(
+                    host.spawn(async move { client.stop.run_until_cancelled(client.resolve(batch)).await }),
+                );
             }
-            if !batch.is_empty() {
-                sleep(shared.timing.heartbeat / 4).await;
+            // A slow batch continues in the background, so that later renewals still reach the leader in time.
+            let _ = timeout(self.timing.heartbeat, futures::future::join_all(tasks)).await;
+        }
+        queries.queue.lock().take();
+    }
+
+    /// Retries until every query has a result or the request times out.
+    async fn resolve(&self, mut batch: Vec<Pending>) {
+        let deadline = self.timing.request_deadline();
+        let mut status = self.status.subscribe();
+        while !batch.is_empty() && Instant::now() < deadline {
+            let current = *status.borrow_and_update();
+            let attempt = async {
+                let request = LeaseRequest { queries: batch.iter().map(|(query, _)| *query).collect() };
+                let leases = self.send(current.leader, request).await;
+                if let Some(leases) = leases.filter(|leases| leases.len() == batch.len()) {
+                    batch = batch.drain(..).zip(leases).filter_map(respond).collect();
+                }
+                if !batch.is_empty() {
+                    sleep(self.timing.heartbeat / 4).await;
+                }
+            };
+            tokio::select! {
+                _ = timeout_at(deadline, attempt) => {}
+                _ = status.wait_for(|status| (status.term, status.leader) != (current.term, current.leader)) => {}
             }
-        };
-        tokio::select! {
-            _ = timeout_at(deadline, attempt) => {}
-            _ = status.wait_for(|status| (status.term, status.leader) != (current.term, current.leader)) => {}
+        }
+        let error = if self.status.get().leader.is_some() { Error::Timeout } else { Error::NoLeader };
+        batch.into_iter().for_each(|(_, sender)| drop(sender.send(Err(error.clone()))));
+    }
+
+    async fn send(&self, leader: Option<MemberId>, request: LeaseRequest) -> Option<Vec<LeaseStatus>> {
+        let leader = leader?;
+        // A 0.1 leader would close the connection. No lease exists at its level.
+        if self.state.feature_level() == FeatureLevel::BASE {
+            self.reads.wait().await.ok()?;
+            if self.state.feature_level() == FeatureLevel::BASE {
+                return Some(vec![LeaseStatus::default(); request.queries.len()]);
+            }
+        }
+        if leader == self.me {
+            return Some(self.leader.serve(request).await.leases);
+        }
+        let peer = self.peers.get(leader)?;
+        match peer.control.request(Request::Lease(request), self.timing.request_timeout()).await {
+            Ok(Reply::Lease(reply)) => Some(reply.leases),
+            _ => None,
         }
     }
-    let error = if shared.status().leader.is_some() { Error::Timeout } else { Error::NoLeader };
-    batch.into_iter().for_each(|(_, sender)| drop(sender.send(Err(error.clone()))));
 }
 
 /// Returns the query if it must be repeated. A renewal reports that a lease is gone only when its keys are.
@@ -98,23 +143,4 @@ fn respond(((query, sender), lease): (Pending, LeaseStatus)) -> Option<Pending> 
     // The client may have disconnected.
     let _ = sender.send(Ok((lease.granted > 0).then_some(ttl)));
     None
-}
-
-async fn send(shared: &Shared, leader: Option<MemberId>, request: LeaseRequest) -> Option<Vec<LeaseStatus>> {
-    let leader = leader?;
-    // A 0.1 leader would close the connection. No lease exists at its level.
-    if shared.state.feature_level() == FeatureLevel::BASE {
-        shared.reads.wait().await.ok()?;
-        if shared.state.feature_level() == FeatureLevel::BASE {
-            return Some(vec![LeaseStatus::default(); request.queries.len()]);
-        }
-    }
-    if leader == shared.me {
-        return Some(leader::serve(shared, request).await.leases);
-    }
-    let peer = shared.peers.get(leader)?;
-    match peer.control.request(Request::Lease(request), shared.request_timeout()).await {
-        Ok(Reply::Lease(reply)) => Some(reply.leases),
-        _ => None,
-    }
 }

@@ -1,19 +1,25 @@
-//! Checkpoints of the state machine: written in the background, sent to members that fell behind.
+//! Writes checkpoints of the state machine, which openraft calls snapshots. A full disk skips a checkpoint and never
+//! stops the member.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use kvorum_core::membership::Member;
+use kvorum_core::types::MemberId;
 use kvorum_state::apply;
 use kvorum_state::engine::{Received, Saved, is_disk_full};
 use kvorum_storage::checkpoint::{CheckpointFile, Position};
+use kvorum_telemetry::metrics::Metrics;
 use openraft::storage::RaftSnapshotBuilder;
 use tokio::time::Instant;
 
 use crate::codec;
-use crate::shared::Shared;
-use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::resources::engine::AsyncEngine;
+use crate::types::{CommittedLeaderId, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, MemberId, Member, SnapshotData>;
 
 /// What openraft passes between the state machine and the transport.
 pub(crate) enum SnapshotData {
@@ -26,37 +32,38 @@ pub(crate) enum SnapshotData {
 
 /// Whether a checkpoint is being written, and how long the last one took.
 #[derive(Default)]
-pub(crate) struct Writing {
-    busy: AtomicBool,
+pub(crate) struct Progress {
+    is_busy: AtomicBool,
     micros: AtomicU64,
 }
 
-impl Writing {
+impl Progress {
     pub(crate) fn begin(&self) {
-        self.busy.store(true, Ordering::Release);
+        self.is_busy.store(true, Ordering::Release);
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        self.busy.load(Ordering::Acquire)
+        self.is_busy.load(Ordering::Acquire)
     }
 
-    pub(crate) fn last_took(&self) -> Duration {
+    pub(crate) fn last_duration(&self) -> Duration {
         Duration::from_micros(self.micros.load(Ordering::Relaxed))
     }
 
-    fn took(&self, time: Duration) {
+    fn record_duration(&self, time: Duration) {
         self.micros.store(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 }
 
 /// Writes one view of the state off the Raft thread.
 pub(crate) struct Builder {
-    pub shared: Arc<Shared>,
+    pub engine: AsyncEngine,
+    pub metrics: Metrics,
     pub frozen: Option<apply::Checkpoint>,
     pub last: Option<LogId>,
     pub membership: StoredMembership,
-    /// Ends with this builder, so that the next one may begin.
-    pub writing: Arc<Writing>,
+    /// Stays busy until this builder is dropped.
+    pub progress: Arc<Progress>,
 }
 
 impl Builder {
@@ -64,13 +71,12 @@ impl Builder {
     pub(crate) async fn save(&mut self) -> io::Result<Option<Arc<Saved>>> {
         let (Some(frozen), Some(last)) = (self.frozen.take(), self.last) else { return Ok(None) };
         let meta = codec::checkpoint_meta(&last, &self.membership);
-        let begun = Instant::now();
-        let saved =
-            self.shared.with_engine(move |engine| engine.save(position(&last), &meta, frozen)).await?;
-        let elapsed = begun.elapsed();
-        self.shared.metrics.disk.checkpoint.observe(elapsed);
-        self.shared.metrics.disk.backend_commit.observe(elapsed);
-        self.writing.took(elapsed);
+        let started = Instant::now();
+        let saved = self.engine.run(move |engine| engine.save(position(&last), &meta, frozen)).await?;
+        let elapsed = started.elapsed();
+        self.metrics.disk.checkpoint.observe(elapsed);
+        self.metrics.disk.backend_commit.observe(elapsed);
+        self.progress.record_duration(elapsed);
         Ok(Some(saved))
     }
 }
@@ -107,7 +113,7 @@ fn empty_snapshot() -> Snapshot {
 
 impl Drop for Builder {
     fn drop(&mut self) {
-        self.writing.busy.store(false, Ordering::Release);
+        self.progress.is_busy.store(false, Ordering::Release);
     }
 }
 
@@ -115,7 +121,7 @@ pub(crate) fn position(last: &LogId) -> Position {
     Position { term: last.leader_id.term.0, index: last.index }
 }
 
-/// What openraft needs to know of a checkpoint file.
+/// Decodes the metadata of a checkpoint file.
 pub(crate) fn meta(file: &CheckpointFile) -> io::Result<SnapshotMeta> {
     let (last, last_membership) = codec::get_checkpoint_meta(file.meta.clone())?;
     Ok(SnapshotMeta { last_log_id: Some(last), last_membership })

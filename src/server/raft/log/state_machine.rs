@@ -1,8 +1,8 @@
-//! The state machine: the only owner of the [`Applier`].
+//! The state machine, which is the only owner of the [`Applier`]. A proposal completes only after it has been applied.
 //!
-//! Committed entries come as a stream; each batch ends with the applied index moving, the answers
-//! going out to this member's own proposals, and, now and then, a checkpoint being asked for.
-//! An entry that will take long or read the disk is applied on another thread: no heartbeat waits for it.
+//! Committed entries arrive as a stream. Each batch ends by advancing the applied index, completing this member's
+//! proposals, and requesting a checkpoint if one is due. An entry that takes long or reads the disk is applied on
+//! another thread, so that no heartbeat waits for it.
 
 use std::io;
 use std::mem;
@@ -11,30 +11,38 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
-use kvorum_core::types::{LogIndex, MemberId, Term};
-use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Rejection};
+use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
+use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Rejection, State};
+use kvorum_state::mvcc::Event;
+use kvorum_state::standby::{Import, Phase};
 use kvorum_storage::wal;
-use kvorum_telemetry::metrics::Timings;
+use kvorum_telemetry::metrics::{Metrics, Timings};
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
+use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
+use super::checkpoint::{self, Builder, Progress, Snapshot, SnapshotData};
 use crate::codec;
 use crate::error::Error;
-use crate::log::checkpoint;
-use crate::log::checkpoint::{Builder, SnapshotData, Writing};
-use crate::log::reclaim as maintenance;
-use crate::membership::promotion as admit;
-use crate::pending::proposals::{Answer, Proposed};
-use crate::shared::{OnApplied, Shared};
+use crate::host::Host;
+use crate::lease::timers::LeaseTimers;
+use crate::node::exit::ExitSignals;
+use crate::node::leader_commit::LeaderCommit;
+use crate::node::levels::LevelStore;
+use crate::pending::applied::AppliedIndex;
+use crate::pending::proposals::{Proposals, Proposed, Response};
+use crate::resources::capacity::Capacity;
+use crate::resources::engine::AsyncEngine;
+use crate::resources::flush::Flusher;
+use crate::resources::wal_pressure::WalPressure;
 use crate::types::{
-    Entry, LogId, Membership, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, client_index,
+    Entry, LogId, Membership, Proposal, SnapshotMeta, StoredMembership, TypeConfig, client_index,
 };
-use crate::{import_queue as standby, lease};
 
-/// Entries applied before other tasks of the Raft thread get their turn (a heartbeat must not wait).
-const TURN_ENTRIES: usize = 128;
+/// Other tasks on the Raft thread, such as heartbeats, run after this many entries.
+const YIELD_ENTRIES: usize = 128;
 /// The WAL size is checked this many times per budget of applied bytes.
 const SIZE_CHECKS_PER_BUDGET: u64 = 64;
 /// A checkpoint is due after this time if any entry was applied.
@@ -46,8 +54,31 @@ const UNWRITTEN_BYTES_MAX: u64 = 8 << 20;
 /// A checkpoint at feature level 0 rewrites all data. `--snapshot-count` then waits this many times its duration.
 const CHECKPOINT_REST: u32 = 10;
 
+/// Called for every applied change, usually on the Raft thread. It must be cheap and must never block.
+pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;
+
+/// What the state machine reads, and what it updates as entries are applied.
+pub(crate) struct ApplyContext {
+    pub me: MemberId,
+    pub wal_budget: u64,
+    pub levels: LevelStore,
+    pub state: State,
+    pub engine: AsyncEngine,
+    pub leader_commit: LeaderCommit,
+    pub applied: Arc<AppliedIndex>,
+    pub applied_membership: watch::Sender<StoredMembership>,
+    pub proposals: Arc<Proposals>,
+    pub lease_timers: Arc<LeaseTimers>,
+    pub flusher: Arc<Flusher>,
+    pub capacity: Arc<Capacity>,
+    pub wal_pressure: Arc<WalPressure>,
+    pub exit: Arc<ExitSignals>,
+    pub metrics: Metrics,
+    pub host: Host,
+}
+
 pub(crate) struct StateMachine {
-    /// Away only while it works on another thread.
+    /// `None` while it runs on another thread, and after a storage fault.
     worker: Option<Worker>,
     last: Option<LogId>,
     membership: StoredMembership,
@@ -56,35 +87,38 @@ pub(crate) struct StateMachine {
     unchecked_bytes: u64,
     unflushed_bytes: u64,
     snapshot_count: u64,
-    answers: Vec<(u64, Answer)>,
-    shared: Arc<Shared>,
+    responses: Vec<(u64, Response)>,
+    context: Arc<ApplyContext>,
 }
 
-/// The applier, and whom it asks and tells about each proposal.
+/// The applier and its observers, which move to another thread together.
 struct Worker {
     applier: Applier,
-    shared: Arc<Shared>,
+    context: Arc<ApplyContext>,
     on_applied: OnApplied,
     apply_seconds: Timings,
 }
 
-fn is_awaited(shared: &Shared, id: ProposalId) -> bool {
-    id.origin == shared.me && shared.proposals.is_awaited(id.sequence)
+fn is_awaited(context: &ApplyContext, id: ProposalId) -> bool {
+    id.origin == context.me && context.proposals.is_awaited(id.sequence)
 }
 
 impl Worker {
     fn may_block(&self, Envelope { id, command }: &Envelope) -> bool {
-        self.applier.is_long(command) || self.applier.reads_values(command, &|| is_awaited(&self.shared, *id))
+        self.applier.is_long(command)
+            || self.applier.reads_values(command, &|| is_awaited(&self.context, *id))
     }
 
     fn apply(&mut self, index: LogIndex, term: Term, envelope: Envelope) -> Result<Outcome, Rejection> {
-        let (id, what, begun) = (envelope.id, envelope.command.name(), Instant::now());
-        let applied = self.applier.apply(index, term, envelope, &|| is_awaited(&self.shared, id));
-        let took = begun.elapsed();
+        let (id, what, started) = (envelope.id, envelope.command.name(), Instant::now());
+        let applied = self.applier.apply(index, term, envelope, &|| is_awaited(&self.context, id));
+        let took = started.elapsed();
         self.apply_seconds.observe(what, applied.outcome.is_ok(), took);
-        self.shared.metrics.server.worked(what, took);
+        self.context.metrics.server.worked(what, took);
         if let Ok(Outcome::Standby { import, is_transition: true }) = &applied.outcome {
-            standby::observe_transition(&self.shared, import);
+            // Restart the lease timers from the new lease table.
+            self.context.lease_timers.reset();
+            log_import_phase(import);
         }
         if applied.events.first().is_some_and(|event| event.kv.mod_revision < applied.revision) {
             // A standby has replayed several revisions.
@@ -94,7 +128,16 @@ impl Worker {
         } else {
             (self.on_applied)(applied.revision, &applied.events);
         }
-        applied.outcome.inspect(|outcome| lease::observe(&self.shared, outcome))
+        applied.outcome.inspect(|outcome| self.context.lease_timers.observe(outcome))
+    }
+}
+
+fn log_import_phase(import: &Import) {
+    let Import { session, source, revision, loaded_records, missing_leases, .. } = import;
+    match import.phase {
+        Phase::Loading => tracing::info!(session, source, "started import"),
+        Phase::Following => tracing::info!(session, %revision, loaded_records, "loaded imported snapshot"),
+        Phase::Promoted => tracing::info!(session, %revision, missing_leases, "promoted standby cluster"),
     }
 }
 
@@ -102,12 +145,12 @@ struct SinceCheckpoint {
     entries: u64,
     bytes: u64,
     when: Instant,
-    writing: Arc<Writing>,
+    progress: Arc<Progress>,
 }
 
 impl SinceCheckpoint {
     fn new() -> Self {
-        Self { entries: 0, bytes: 0, when: Instant::now(), writing: Arc::default() }
+        Self { entries: 0, bytes: 0, when: Instant::now(), progress: Arc::default() }
     }
 
     fn restart(&mut self) {
@@ -115,7 +158,7 @@ impl SinceCheckpoint {
     }
 
     fn is_due(&self, snapshot_count: u64, wal_budget: u64, is_incremental: bool) -> bool {
-        let rest = CHECKPOINT_REST * self.writing.last_took();
+        let rest = CHECKPOINT_REST * self.progress.last_duration();
         (self.entries > snapshot_count && (is_incremental || self.when.elapsed() >= rest))
             || self.bytes >= wal_budget / 2
             || (self.entries > 0 && self.when.elapsed() >= CHECKPOINT_INTERVAL)
@@ -127,31 +170,32 @@ impl StateMachine {
     pub(crate) fn open(
         applier: Applier,
         snapshot_count: u64,
-        shared: Arc<Shared>,
+        context: ApplyContext,
         on_applied: OnApplied,
     ) -> io::Result<Self> {
-        let meta = shared.engine.latest().map(|saved| checkpoint::meta(&saved.file)).transpose()?;
+        let context = Arc::new(context);
+        let meta = context.engine.latest().map(|saved| checkpoint::meta(&saved.file)).transpose()?;
         if meta.is_some() {
             on_applied(applier.state().store().revision(), &[]);
         }
         let SnapshotMeta { last_log_id, last_membership } = meta.unwrap_or_default();
-        shared.applied.advance(client_index(last_log_id));
-        shared.membership_applied(&last_membership);
-        let apply_seconds = shared.metrics.server.apply_seconds();
+        context.applied.advance(client_index(last_log_id));
+        context.applied_membership.send_replace(last_membership.clone());
+        let apply_seconds = context.metrics.server.apply_seconds();
         Ok(Self {
-            worker: Some(Worker { applier, shared: Arc::clone(&shared), on_applied, apply_seconds }),
+            worker: Some(Worker { applier, context: Arc::clone(&context), on_applied, apply_seconds }),
             last: last_log_id,
             membership: last_membership,
             since_checkpoint: SinceCheckpoint::new(),
             unchecked_bytes: 0,
             unflushed_bytes: 0,
             snapshot_count,
-            answers: Vec::new(),
-            shared,
+            responses: Vec::new(),
+            context,
         })
     }
 
-    /// The last entry that is applied.
+    /// Returns the last applied entry.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.last
     }
@@ -164,13 +208,13 @@ impl StateMachine {
         self.worker.as_mut().ok_or_else(worker_lost)
     }
 
-    /// Does long work on another thread. The Raft thread goes on meanwhile, but for what is to be applied next.
+    /// Runs long work on another thread. The Raft thread continues meanwhile, but applies nothing else.
     async fn run_blocking<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut Worker) -> T + Send + 'static,
     ) -> io::Result<T> {
         let mut worker = self.worker.take().ok_or_else(worker_lost)?;
-        let done = self.shared.host.spawn_blocking(move || {
+        let done = self.context.host.spawn_blocking(move || {
             let result = work(&mut worker);
             (worker, result)
         });
@@ -181,7 +225,7 @@ impl StateMachine {
 
     async fn apply_entry(&mut self, entry: Entry) -> io::Result<()> {
         let (term, index) = (entry.log_id.leader_id.term.0, entry.log_id.index);
-        self.shared.led.applies(entry.log_id);
+        self.context.leader_commit.record_applied(entry.log_id);
         let new_term = self.last.is_some_and(|last| last.leader_id.term.0 < term);
         self.since_checkpoint.entries += 1;
         match entry.payload {
@@ -191,9 +235,9 @@ impl StateMachine {
         }
         self.last = Some(entry.log_id);
         if new_term {
-            // Everything met so far must be answered before what was not met is sent anew.
-            self.shared.proposals.answer(self.answers.drain(..));
-            self.shared.proposals.term_began(term);
+            // Complete the applied proposals first, so that only the others are sent again.
+            self.context.proposals.complete(self.responses.drain(..));
+            self.context.proposals.start_term(term);
         }
         if self.unflushed_bytes >= FLUSH_BYTES {
             self.flush_values().await?;
@@ -208,7 +252,7 @@ impl StateMachine {
         let outcome = if self.worker()?.may_block(&envelope) {
             // A small entry can copy a large value.
             self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
-            // Whoever was served before it has its answer first.
+            // Earlier requests must not wait for this entry.
             self.end_batch();
             self.run_blocking(move |worker| worker.apply(index, term, envelope)).await?
         } else {
@@ -217,94 +261,100 @@ impl StateMachine {
         if matches!(outcome, Err(Rejection::Storage)) {
             // The entry is half applied, so no checkpoint may follow.
             self.worker = None;
-            return Err(maintenance::fault(&self.shared));
+            return Err(self.context.engine.fault());
         }
-        if id.origin == self.shared.me {
-            let answer = match outcome {
+        if id.origin == self.context.me {
+            let response = match outcome {
                 Ok(outcome) => Ok(Proposed { outcome, term, index }),
                 Err(rejection) => Err(Error::Rejected(rejection)),
             };
-            self.answers.push((id.sequence, answer));
+            self.responses.push((id.sequence, response));
         }
         Ok(())
     }
 
     fn apply_membership(&mut self, position: &LogId, membership: Membership) -> io::Result<()> {
         let members = members(&membership);
-        let me = self.shared.me;
-        let was_in = self.membership.get_node(&me).is_some();
+        let me = self.context.me;
+        let was_member = self.membership.get_node(&me).is_some();
         let (term, index) = (Term(position.leader_id.term.0), LogIndex(position.index + 1));
         self.worker()?.applier.apply_membership(index, term, members);
-        let is_in = membership.get_node(&me).is_some();
+        let is_member = membership.get_node(&me).is_some();
         self.membership = StoredMembership::new(Some(*position), membership);
-        self.shared.membership_applied(&self.membership);
-        // A member that joins replays memberships from before its time; those say nothing.
-        if was_in && !is_in {
-            self.shared.removed();
+        self.context.applied_membership.send_replace(self.membership.clone());
+        // A joining member also replays memberships from before it was added, which do not remove it.
+        if was_member && !is_member {
+            self.context.exit.set_removed();
         }
         Ok(())
     }
 
     fn count_bytes(&mut self, bytes: u64) {
         self.since_checkpoint.bytes += bytes;
-        self.shared.capacity.count_applied(bytes);
+        self.context.capacity.count_applied(bytes);
         self.unchecked_bytes += bytes;
         self.unflushed_bytes += bytes;
-        if self.unchecked_bytes >= self.shared.wal.budget_bytes() / SIZE_CHECKS_PER_BUDGET {
+        if self.unchecked_bytes >= self.context.wal_budget / SIZE_CHECKS_PER_BUDGET {
             self.unchecked_bytes = 0;
-            self.shared.retention.grown.notify_one();
+            self.context.wal_pressure.grown.notify_one();
         }
     }
 
     fn end_batch(&mut self) {
-        self.shared.applied.advance(client_index(self.last));
-        self.shared.proposals.answer(self.answers.drain(..));
+        self.context.applied.advance(client_index(self.last));
+        self.context.proposals.complete(self.responses.drain(..));
         if self.since_checkpoint.is_due(
             self.snapshot_count,
-            self.shared.wal.budget_bytes(),
-            self.shared.engine.uses_segments(),
-        ) && !self.since_checkpoint.writing.is_busy()
+            self.context.wal_budget,
+            self.context.engine.uses_segments(),
+        ) && !self.since_checkpoint.progress.is_busy()
         {
-            self.shared.checkpoint_due.notify_one();
+            self.context.wal_pressure.checkpoint_due.notify_one();
         }
     }
 
-    /// Has the new values written in the background, and helps with that if they pile up in memory.
+    /// Requests a background flush, and flushes here as well if values pile up in memory.
     async fn flush_values(&mut self) -> io::Result<()> {
         let applied = mem::take(&mut self.unflushed_bytes).max(FLUSH_BYTES);
-        let unwritten = self.shared.state.store().unwritten_bytes();
+        let unwritten = self.context.state.store().unwritten_bytes();
         if unwritten >= FLUSH_BYTES / 2 {
-            self.shared.maintenance.flush_due.notify_one();
+            self.context.flusher.request_flush();
         }
         if unwritten > UNWRITTEN_BYTES_MAX {
             self.end_batch();
-            maintenance::flush(&self.shared, 4 * applied).await?;
+            self.context.flusher.flush(4 * applied).await?;
         }
         Ok(())
     }
 
     /// Returns a builder for the current state.
-    pub(crate) fn builder(&self, writing: Arc<Writing>) -> Builder {
-        let (shared, membership) = (Arc::clone(&self.shared), self.membership.clone());
-        Builder { shared, frozen: self.checkpoint(), last: self.last, membership, writing }
+    pub(crate) fn builder(&self, progress: Arc<Progress>) -> Builder {
+        Builder {
+            engine: self.context.engine.clone(),
+            metrics: self.context.metrics.clone(),
+            frozen: self.checkpoint(),
+            last: self.last,
+            membership: self.membership.clone(),
+            progress,
+        }
     }
 
     /// Replaces the state with a snapshot.
     async fn restore(&mut self, data: SnapshotData) -> io::Result<()> {
-        let install = move |Worker { applier, shared, .. }: &mut Worker| {
+        let install = move |Worker { applier, context, .. }: &mut Worker| {
             let received = match data {
                 SnapshotData::Received(received) => *received,
                 // The transport never passes this, but openraft's storage contract allows it.
                 SnapshotData::Saved(saved) => {
                     let mut stream = Vec::new();
-                    shared.engine.send(&saved, &mut stream)?;
-                    shared.engine.receive(&mut &stream[..])?
+                    context.engine.send(&saved, &mut stream)?;
+                    context.engine.receive(&mut &stream[..])?
                 }
                 SnapshotData::Nothing => return Err(io::Error::other("cannot install an empty snapshot")),
             };
             let (last, _) = codec::get_checkpoint_meta(received.meta.clone().into())?;
-            shared.levels.raise(received.feature_level())?;
-            shared.engine.install(checkpoint::position(&last), received, applier)
+            context.levels.raise(received.feature_level())?;
+            context.engine.install(checkpoint::position(&last), received, applier)
         };
         self.run_blocking(install).await?
     }
@@ -314,10 +364,11 @@ fn worker_lost() -> io::Error {
     io::Error::other("the apply task did not finish")
 }
 
-/// The member list that a membership of openraft stands for.
-pub(crate) fn members(membership: &Membership) -> Vec<Member> {
+/// Converts openraft's membership to the member list. A member that was added as a voter is listed as one even before
+/// it gets its vote.
+fn members(membership: &Membership) -> Vec<Member> {
     let member = |(_, node): (&MemberId, &Member)| Member {
-        is_learner: admit::is_learner(membership, node),
+        is_learner: node.is_learner && !membership.voter_ids().any(|voter| voter == node.id),
         ..node.clone()
     };
     membership.nodes().map(member).collect()
@@ -343,7 +394,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 responder.send(());
             }
             count += 1;
-            if count % TURN_ENTRIES == 0 {
+            if count % YIELD_ENTRIES == 0 {
                 self.end_batch();
                 yield_now().await;
             }
@@ -353,21 +404,21 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        if !force && self.since_checkpoint.writing.is_busy() {
+        if !force && self.since_checkpoint.progress.is_busy() {
             return None;
         }
         Some(self.get_snapshot_builder().await)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        self.since_checkpoint.writing.begin();
+        self.since_checkpoint.progress.begin();
         self.since_checkpoint.restart();
-        self.builder(Arc::clone(&self.since_checkpoint.writing))
+        self.builder(Arc::clone(&self.since_checkpoint.progress))
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
-        let was_in = self.membership.get_node(&self.shared.me).is_some();
-        let installing = self.shared.metrics.server.snapshot_installing.clone();
+        let was_member = self.membership.get_node(&self.context.me).is_some();
+        let installing = self.context.metrics.server.snapshot_installing.clone();
         installing.set(1);
         let restored = self.restore(snapshot).await;
         installing.set(0);
@@ -375,19 +426,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.since_checkpoint.restart();
-        self.shared.proposals.lose_track();
+        self.context.proposals.fail_sent();
         let worker = self.worker()?;
         (worker.on_applied)(worker.applier.state().store().revision(), &[]);
-        self.shared.membership_applied(&self.membership);
-        if was_in && self.membership.get_node(&self.shared.me).is_none() {
-            self.shared.removed();
+        self.context.applied_membership.send_replace(self.membership.clone());
+        if was_member && self.membership.get_node(&self.context.me).is_none() {
+            self.context.exit.set_removed();
         }
-        mem::take(&mut self.answers);
+        mem::take(&mut self.responses);
         self.end_batch();
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        self.shared.engine.latest().map(checkpoint::snapshot).transpose()
+        self.context.engine.latest().map(checkpoint::snapshot).transpose()
     }
 }

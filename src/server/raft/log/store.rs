@@ -1,9 +1,8 @@
-//! openraft's log on [`storage::wal`](kvorum_storage::wal).
+//! openraft's log on the [WAL](kvorum_storage::wal). Votes and entries share one queue and reach the disk in order.
 //!
-//! A leader's `append` only queues: openraft goes on, replicates to the followers while our own disk syncs,
-//! and is told by [`IOFlushed`] when it did. A follower has nothing to do meanwhile but to answer: a single
-//! entry it syncs at once, if the disk is quick. Votes go through the same queue, so that a vote and entries
-//! never change places on the disk; only their writer waits.
+//! On a leader, `append` only queues the entries. openraft replicates them while the local disk syncs, and
+//! [`IOFlushed`] reports the sync. A follower has nothing else to do meanwhile, so it syncs a single entry on the Raft
+//! thread if the disk is fast. Saving a vote waits for the sync.
 
 use std::fmt::Debug;
 use std::io;
@@ -18,67 +17,66 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::sync_gate::SyncGate;
 use crate::codec;
-use crate::election::campaign::ElectionTimer;
 use crate::host::Host;
-use crate::log::sync_gate::Flushed;
+use crate::node::election_timer::ElectionTimer;
 use crate::node::levels::LevelStore;
-use crate::requests::leadership::Promise;
+use crate::node::vote::LatestVote;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// An entry, and perhaps what is committed. More come only when there is much to do.
-const SYNCED_HERE_MAX: usize = 2;
+/// One entry and a commit hint. Larger batches occur only under load.
+const INLINE_SYNC_RECORDS_MAX: usize = 2;
 
-/// Entries are read in pieces of about this size, for replication and for apply.
+/// Entries are read in chunks of about this size, for replication and for apply.
 const READ_BYTES: usize = 1 << 20;
 
-/// The log; clones are its readers and share the last vote.
+/// The log. Its clones serve as readers, and share the latest vote.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     host: Host,
     wal: Wal,
     levels: LevelStore,
-    election_timer: ElectionTimer,
-    promise: Promise,
+    pub election_timer: ElectionTimer,
+    pub latest_vote: LatestVote,
     committed: Option<LogId>,
-    hint: CommittedHint,
-    flushed: Flushed,
+    pub commit_hint: CommitHint,
+    pub sync_gate: SyncGate,
     purged: Option<LogId>,
 }
 
-/// The last position known to be committed, which bounds re-apply after a restart. It goes to the disk
-/// with the next entries, or when [`CommittedHint::write`] is called, so that the log's thread is not
-/// woken for it alone after every write.
+/// The last known commit position, up to which a restart applies the log. It is written with the next entries or by
+/// [`CommitHint::write`], so that it does not wake the WAL thread after every write.
 #[derive(Clone)]
-pub(crate) struct CommittedHint {
+pub(crate) struct CommitHint {
     wal: Wal,
-    waiting: Arc<Mutex<Option<LogId>>>,
+    unwritten: Arc<Mutex<Option<LogId>>>,
 }
 
-impl CommittedHint {
+impl CommitHint {
     fn new(wal: Wal) -> Self {
-        Self { wal, waiting: Arc::default() }
+        Self { wal, unwritten: Arc::default() }
     }
 
     fn take(&self) -> Option<Record> {
-        let committed = self.waiting.lock().take()?;
+        let committed = self.unwritten.lock().take()?;
         Some(Record::Committed(codec::position_bytes(&committed)))
     }
 
-    /// Queues it if no entries have taken it along.
+    /// Queues the hint, unless it has already been written with entries.
     pub(crate) fn write(&self) {
         if let Some(record) = self.take() {
             self.wal.append_lazily(record);
         }
     }
 
-    /// Resolves when it is durable, so that a member that was stopped serves after its next start all that
-    /// it served before, whoever else is there.
+    /// Waits until the hint is durable. After a restart, the member then serves everything that it served before, even
+    /// without a quorum.
     ///
     /// # Errors
-    /// When the log cannot be written or synced.
-    pub(crate) async fn settle(&self) -> io::Result<()> {
-        // What `write` has queued goes out with this, also where there is nothing to add.
+    /// If the WAL cannot be written or synced.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        // Even an empty batch syncs what `write` has queued.
         write(&self.wal, self.take().into_iter().collect()).await
     }
 }
@@ -87,7 +85,7 @@ impl CommittedHint {
 async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
     let (done, written) = oneshot::channel();
     wal.append(records, move |result| {
-        // Nobody waits any more only when Raft is stopping.
+        // The receiver is gone only if Raft is stopping.
         let _ = done.send(result);
     });
     written.await.map_err(|_| io::Error::other("the WAL writer has stopped"))?
@@ -95,7 +93,7 @@ async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
 
 impl LogStore {
     /// # Errors
-    /// `InvalidData` when a record that the log recovered cannot be decoded.
+    /// `InvalidData` if a recovered record cannot be decoded.
     pub(crate) fn open(host: Host, wal: Wal, recovered: &Recovered, levels: LevelStore) -> io::Result<Self> {
         let position = |bytes: &Option<bytes::Bytes>| {
             bytes.clone().map(|mut bytes| codec::get_position(&mut bytes)).transpose()
@@ -104,31 +102,15 @@ impl LogStore {
         let vote = recovered.vote.clone().map(|mut bytes| codec::get_vote(&mut bytes)).transpose()?;
         Ok(Self {
             host,
-            hint: CommittedHint::new(wal.clone()),
-            flushed: Flushed::default(),
+            commit_hint: CommitHint::new(wal.clone()),
+            sync_gate: SyncGate::default(),
             wal,
             levels,
             election_timer: ElectionTimer::default(),
-            promise: Promise::new(vote),
+            latest_vote: LatestVote::new(vote),
             committed: position(&recovered.committed)?,
             purged,
         })
-    }
-
-    pub(crate) fn promise(&self) -> Promise {
-        self.promise.clone()
-    }
-
-    pub(crate) fn election_timer(&self) -> ElectionTimer {
-        self.election_timer.clone()
-    }
-
-    pub(crate) fn hint(&self) -> CommittedHint {
-        self.hint.clone()
-    }
-
-    pub(crate) fn flushed(&self) -> Flushed {
-        self.flushed.clone()
     }
 
     /// Reads about [`READ_BYTES`] of entries. The disk is read on another thread, so that heartbeats continue.
@@ -157,8 +139,8 @@ fn record(entry: &Entry) -> Record {
     Record::Entry(wal::Entry { index: entry.log_id.index, term: entry.log_id.leader_id.term.0, payload })
 }
 
-/// Start (inclusive) and end (exclusive) of a range of indexes.
-fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
+/// Returns the inclusive start and the exclusive end of a range.
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(before) => before + 1,
@@ -177,45 +159,45 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        let (mut start, end) = ends(&range);
+        let (mut start, end) = bounds(&range);
         let mut entries = Vec::new();
         while start < end {
-            let piece = self.read(start, end).await?;
-            let Some(last) = piece.last() else { break };
+            let chunk = self.read(start, end).await?;
+            let Some(last) = chunk.last() else { break };
             start = last.log_id.index + 1;
-            entries.extend(piece);
+            entries.extend(chunk);
         }
         Ok(entries)
     }
 
-    /// What apply reads: piece by piece, so that a long replay is never in memory whole.
+    /// Apply reads through this in chunks, so that a long replay is never fully in memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        let (start, end) = ends(&range);
+        let (start, end) = bounds(&range);
         let first = Vec::new().into_iter();
         let unfold =
-            stream::unfold((self.clone(), start, first), move |(log, mut next, mut piece)| async move {
-                if piece.len() == 0 && next < end {
-                    piece = match log.read(next, end).await {
-                        Ok(piece) => piece.into_iter(),
-                        // The end of the range is put behind us, so that the error is the last item.
+            stream::unfold((self.clone(), start, first), move |(log, mut next, mut chunk)| async move {
+                if chunk.len() == 0 && next < end {
+                    chunk = match log.read(next, end).await {
+                        Ok(chunk) => chunk.into_iter(),
+                        // Skip to the end of the range, so that the error is the last item.
                         Err(error) => return Some((Err(error), (log, end, Vec::new().into_iter()))),
                     };
                 }
-                let entry = piece.next()?;
+                let entry = chunk.next()?;
                 next = entry.log_id.index + 1;
-                Some((Ok(entry), (log, next, piece)))
+                Some((Ok(entry), (log, next, chunk)))
             });
         Box::pin(unfold)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.promise.get())
+        Ok(self.latest_vote.get())
     }
 
-    /// What replication reads: one frame's worth.
+    /// Replication reads through this, one frame at a time.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start, end).await
     }
@@ -235,14 +217,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.promise.set(*vote);
+        self.latest_vote.set(*vote);
         self.election_timer.pause_during(write(&self.wal, vec![Record::Vote(codec::vote_bytes(vote))])).await
     }
 
-    /// A hint that bounds re-apply after a restart; nobody waits for it and nothing syncs for it.
+    /// This is only a hint for the next restart, so it is neither awaited nor synced.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.committed = committed;
-        *self.hint.waiting.lock() = committed;
+        *self.commit_hint.unwritten.lock() = committed;
         Ok(())
     }
 
@@ -257,7 +239,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries = entries.into_iter();
         let mut records = Vec::with_capacity(entries.size_hint().0 + 1);
-        records.extend(self.hint.take());
+        records.extend(self.commit_hint.take());
         for entry in entries {
             if let Some(level) = codec::raised_level(&entry.payload)? {
                 let levels = self.levels.clone();
@@ -269,10 +251,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Some(Record::Entry(last)) => last.index,
             _ => 0,
         };
-        let flushed = self.flushed.clone();
-        let has_time = records.len() <= SYNCED_HERE_MAX && !flushed.are_others_needed();
-        let done = move |result| flushed.here(last, result, callback);
-        if has_time {
+        let sync_gate = self.sync_gate.clone();
+        let may_sync_inline = records.len() <= INLINE_SYNC_RECORDS_MAX && !sync_gate.needs_followers();
+        let done = move |result| sync_gate.on_local_sync(last, result, callback);
+        if may_sync_inline {
             self.wal.append_here(records, done);
         } else {
             self.wal.append(records, done);
@@ -281,13 +263,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        // Waited for: a checkpoint that is taken in next may be on another disk, and durable before it.
+        // Wait for the sync. A snapshot that is installed next may be on another disk, and could become durable first.
         write(&self.wal, vec![Record::TruncateAfter(last.map(|last| last.index))]).await
     }
 
     async fn purge(&mut self, through: LogId) -> io::Result<()> {
         self.purged = self.purged.max(Some(through));
-        // A purge that is lost in a crash is done again at the next checkpoint.
+        // A purge that is lost in a crash is repeated at the next checkpoint.
         self.wal.append_lazily(Record::Purged {
             through: through.index,
             position: codec::position_bytes(&through),

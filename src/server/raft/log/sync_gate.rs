@@ -1,8 +1,7 @@
-//! When openraft hears that our own disk has what was appended.
+//! Decides when openraft is notified that this member's WAL is synced. It is never notified before the sync.
 //!
-//! A leader's disk is one of a quorum: where others vote, nothing is committed by it before a follower has
-//! answered. To wake the Raft thread for it earlier is in vain, so the news waits for the next answer and is told
-//! together with it.
+//! If other members vote, the leader's sync commits nothing until a follower has acknowledged the entries. Waking the
+//! Raft thread earlier would be wasted, so the notification is held until the next acknowledgement.
 
 use std::io;
 use std::sync::Arc;
@@ -12,62 +11,67 @@ use parking_lot::Mutex;
 
 use crate::types::TypeConfig;
 
-/// Shared by the log, the links to the followers, and whoever knows about the membership.
+/// Shared by the log store, the append links and the monitor.
 #[derive(Clone, Default)]
-pub(crate) struct Flushed(Arc<Mutex<State>>);
+pub(crate) struct SyncGate(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// This member leads, and its disk alone commits nothing.
-    needs_others: bool,
-    /// Through this index a follower has answered.
-    answered: Option<u64>,
-    /// The newest news; openraft needs no older one beside it.
+    /// This member leads, and cannot commit on its own.
+    needs_followers: bool,
+    /// The highest index that a follower has acknowledged.
+    acknowledged: Option<u64>,
+    /// The latest notification, which supersedes earlier ones.
     held: Option<IOFlushed<TypeConfig>>,
 }
 
-impl Flushed {
-    pub(crate) fn are_others_needed(&self) -> bool {
-        self.0.lock().needs_others
+impl SyncGate {
+    pub(crate) fn needs_followers(&self) -> bool {
+        self.0.lock().needs_followers
     }
 
-    /// The log is on our disk through this index, or could not be written.
-    pub(crate) fn here(&self, through: u64, result: io::Result<()>, tell: IOFlushed<TypeConfig>) {
+    /// Reports the result of syncing the log through this index.
+    pub(crate) fn on_local_sync(
+        &self,
+        through: u64,
+        result: io::Result<()>,
+        callback: IOFlushed<TypeConfig>,
+    ) {
         let mut state = self.0.lock();
-        if result.is_ok() && state.needs_others && state.answered < Some(through) {
-            state.held = Some(tell);
+        if result.is_ok() && state.needs_followers && state.acknowledged < Some(through) {
+            state.held = Some(callback);
             return;
         }
         drop(state);
-        tell.io_completed(result);
+        callback.io_completed(result);
     }
 
-    /// A follower has the log through this index. What is held may reach further: our disk has gone on meanwhile, and what
-    /// both have is committed by it.
-    pub(crate) fn there(&self, through: u64) {
+    /// Reports that a follower has the log through this index. The held notification is released even if it reaches
+    /// further, because the entries that both members have can now be committed.
+    pub(crate) fn on_follower_ack(&self, through: u64) {
         let mut state = self.0.lock();
-        state.answered = state.answered.max(Some(through));
+        state.acknowledged = state.acknowledged.max(Some(through));
         let due = state.held.take();
         drop(state);
-        tell(due);
+        release(due);
     }
 
-    /// Called at every change of that, and every now and then besides: no news is held for long.
-    pub(crate) fn needs_others(&self, needs_others: bool) {
+    /// Call this at every change and also periodically, so that no notification is held for long.
+    pub(crate) fn set_needs_followers(&self, needs_followers: bool) {
         let mut state = self.0.lock();
-        if state.needs_others != needs_others {
-            // What followers had of an earlier leader's log says nothing.
-            (state.needs_others, state.answered) = (needs_others, None);
+        if state.needs_followers != needs_followers {
+            // Acknowledgements from an earlier term do not count.
+            (state.needs_followers, state.acknowledged) = (needs_followers, None);
         }
         let due = state.held.take();
         drop(state);
-        tell(due);
+        release(due);
     }
 }
 
-fn tell(news: Option<IOFlushed<TypeConfig>>) {
-    if let Some(news) = news {
-        news.io_completed(Ok(()));
+fn release(callback: Option<IOFlushed<TypeConfig>>) {
+    if let Some(callback) = callback {
+        callback.io_completed(Ok(()));
     }
 }
 
@@ -78,68 +82,68 @@ mod tests {
 
     use super::*;
 
-    type Told = oneshot::Receiver<Result<(), io::Error>>;
+    type Notified = oneshot::Receiver<Result<(), io::Error>>;
 
-    fn flush(flushed: &Flushed, through: u64, result: io::Result<()>) -> Told {
-        let (signal, told) = TypeConfig::oneshot();
-        flushed.here(through, result, IOFlushed::signal(signal));
-        told
+    fn flush(gate: &SyncGate, through: u64, result: io::Result<()>) -> Notified {
+        let (signal, notified) = TypeConfig::oneshot();
+        gate.on_local_sync(through, result, IOFlushed::signal(signal));
+        notified
     }
 
     #[track_caller]
-    fn is_told(told: &mut Told, expected: bool) {
-        assert_eq!(told.try_recv().is_ok(), expected);
+    fn assert_notified(notified: &mut Notified, expected: bool) {
+        assert_eq!(notified.try_recv().is_ok(), expected);
     }
 
     #[test]
-    fn a_leader_with_others_hears_of_its_disk_with_the_first_answer() {
-        let flushed = Flushed::default();
-        flushed.needs_others(true);
-        let mut told = flush(&flushed, 7, Ok(()));
-        is_told(&mut told, false);
-        flushed.there(7);
-        is_told(&mut told, true);
-        // Entries come without a break, and our disk is ahead of the followers each time.
+    fn a_leader_is_notified_with_the_first_acknowledgement() {
+        let gate = SyncGate::default();
+        gate.set_needs_followers(true);
+        let mut notified = flush(&gate, 7, Ok(()));
+        assert_notified(&mut notified, false);
+        gate.on_follower_ack(7);
+        assert_notified(&mut notified, true);
+        // Under constant load, the leader's disk is always ahead of the followers.
         for index in 8..12 {
-            let mut told = flush(&flushed, index, Ok(()));
-            is_told(&mut told, false);
-            flushed.there(index - 1);
-            is_told(&mut told, true);
+            let mut notified = flush(&gate, index, Ok(()));
+            assert_notified(&mut notified, false);
+            gate.on_follower_ack(index - 1);
+            assert_notified(&mut notified, true);
         }
         // Followers were faster.
-        flushed.there(19);
-        is_told(&mut flush(&flushed, 19, Ok(())), true);
+        gate.on_follower_ack(19);
+        assert_notified(&mut flush(&gate, 19, Ok(())), true);
     }
 
     #[test]
-    fn who_follows_or_is_alone_hears_at_once() {
-        let flushed = Flushed::default();
-        is_told(&mut flush(&flushed, 1, Ok(())), true);
-        flushed.needs_others(true);
-        let mut told = flush(&flushed, 2, Ok(()));
-        is_told(&mut told, false);
-        flushed.needs_others(false);
-        is_told(&mut told, true);
-        is_told(&mut flush(&flushed, 3, Ok(())), true);
+    fn a_follower_or_sole_voter_is_notified_at_once() {
+        let gate = SyncGate::default();
+        assert_notified(&mut flush(&gate, 1, Ok(())), true);
+        gate.set_needs_followers(true);
+        let mut notified = flush(&gate, 2, Ok(()));
+        assert_notified(&mut notified, false);
+        gate.set_needs_followers(false);
+        assert_notified(&mut notified, true);
+        assert_notified(&mut flush(&gate, 3, Ok(())), true);
     }
 
     #[test]
-    fn a_disk_that_fails_and_followers_that_do_not_answer_are_told_of() {
-        let flushed = Flushed::default();
-        flushed.needs_others(true);
-        is_told(&mut flush(&flushed, 1, Err(io::Error::other("full"))), true);
-        let mut told = flush(&flushed, 2, Ok(()));
-        flushed.needs_others(true);
-        is_told(&mut told, true);
+    fn errors_and_silent_followers_do_not_hold_a_notification() {
+        let gate = SyncGate::default();
+        gate.set_needs_followers(true);
+        assert_notified(&mut flush(&gate, 1, Err(io::Error::other("full"))), true);
+        let mut notified = flush(&gate, 2, Ok(()));
+        gate.set_needs_followers(true);
+        assert_notified(&mut notified, true);
     }
 
     #[test]
-    fn what_followers_had_of_another_leader_does_not_count() {
-        let flushed = Flushed::default();
-        flushed.needs_others(true);
-        flushed.there(90);
-        flushed.needs_others(false);
-        flushed.needs_others(true);
-        is_told(&mut flush(&flushed, 80, Ok(())), false);
+    fn acknowledgements_from_an_earlier_term_do_not_count() {
+        let gate = SyncGate::default();
+        gate.set_needs_followers(true);
+        gate.on_follower_ack(90);
+        gate.set_needs_followers(false);
+        gate.set_needs_followers(true);
+        assert_notified(&mut flush(&gate, 80, Ok(())), false);
     }
 }

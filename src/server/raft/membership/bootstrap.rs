@@ -1,9 +1,9 @@
-//! Founding: every first member writes the same first entry, and one of them campaigns.
+//! Bootstrap: every initial member writes the same first entry, and one of them campaigns.
 //!
-//! openraft's own `initialize` has every member campaign in the same moment; each votes for itself, and
-//! the cluster waits for an election timeout and begins a term later than etcd's. So the entry is taken
-//! in as if a leader had sent it, in a term that nobody leads, and the first of the members by identity
-//! campaigns for the next as soon as it is linked to a quorum. Without it the others do, by their timers.
+//! With openraft's `initialize`, all members campaign at once and vote for themselves. The cluster then waits for an
+//! election timeout and starts one term later than etcd. Instead, each member appends the entry as if a leader had
+//! sent it, in a term that has no leader. The member with the lowest ID campaigns for the next term as soon as it is
+//! connected to a quorum. If it is down, the election timers of the others take over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,55 +18,56 @@ use openraft::raft::AppendEntriesRequest;
 
 use crate::codec;
 use crate::error::Error;
-use crate::shared::Shared;
+use crate::log::{Raft, RaftExt};
+use crate::node::tasks::Tasks;
+use crate::transport::peers::Peers;
 use crate::types::{Entry, Membership, Payload, RaftTerm, Vote};
 
-/// Leads the founding term: no member has this identity.
-const NOBODY: MemberId = MemberId(0);
+/// The nominal leader of the bootstrap term. No member has this ID.
+const NO_LEADER: MemberId = MemberId(0);
 
-pub(crate) async fn found(shared: &Arc<Shared>, members: Vec<Member>) -> Result<(), Error> {
-    let raft = shared.raft()?;
+/// Writes the first entry, unless the log has one.
+pub(crate) async fn bootstrap(
+    raft: &Raft,
+    peers: &Arc<Peers>,
+    tasks: &Tasks,
+    members: Vec<Member>,
+) -> Result<(), Error> {
     if raft.metrics().borrow_watched().last_log_index.is_some() {
         return Ok(());
     }
     let members: BTreeMap<_, _> = members.into_iter().map(|member| (member.id, member)).collect();
-    if !members.contains_key(&shared.me) {
+    if !members.contains_key(raft.node_id()) {
         return Err(Error::Refused(Refusal::NotFound));
     }
     let term = RaftTerm::default();
     let first = Payload::Membership(Membership::from(members.clone()));
     let request = AppendEntriesRequest {
-        vote: Vote::new_committed(term, NOBODY),
+        vote: Vote::new_committed(term, NO_LEADER),
         prev_log_id: None,
         entries: vec![Entry::new(codec::position(term.0, 0), first)],
         leader_commit: None,
     };
-    // Refused where another member campaigns already: its log brings the same entry.
+    // openraft rejects this if another member is campaigning already. That member's log has the same entry.
     raft.append_entries(request).await.map_err(|_| Error::Stopped)?;
-    // One alone is elected by the first tick.
-    if members.len() > 1 && members.keys().next() == Some(&shared.me) {
-        shared.spawn(campaign(Arc::clone(shared), members));
+    // The election timer elects a sole member at once.
+    if members.len() > 1 && members.keys().next() == Some(raft.node_id()) {
+        tasks.spawn(campaign(raft.clone(), Arc::clone(peers), members));
     }
     Ok(())
 }
 
-async fn campaign(shared: Arc<Shared>, members: BTreeMap<MemberId, Member>) {
+async fn campaign(raft: Raft, peers: Arc<Peers>, members: BTreeMap<MemberId, Member>) {
     let quorum = members.len() / 2 + 1;
-    let others = members.values().filter(|member| member.id != shared.me);
-    let peers: Vec<_> = others.map(|member| shared.peers.get_or_open(&shared, member)).collect();
-    let mut linked: FuturesUnordered<_> = peers.iter().map(|peer| peer.control.until(true)).collect();
+    let others = members.values().filter(|member| member.id != *raft.node_id());
+    let others: Vec<_> = others.map(|member| peers.get_or_open(member)).collect();
+    let mut connected: FuturesUnordered<_> = others.iter().map(|peer| peer.control.until(true)).collect();
     for _ in 1..quorum {
-        linked.next().await;
+        connected.next().await;
     }
-    let Ok(raft) = shared.raft() else { return };
-    if is_founding(&shared)
+    if raft.is_in_bootstrap_term()
         && let Err(error) = raft.trigger().elect(false).await
     {
         tracing::debug!(%error, "cannot campaign");
     }
-}
-
-/// Whether this member is in the founding term, which has no leader whose lease would count.
-pub(crate) fn is_founding(shared: &Shared) -> bool {
-    shared.raft().is_ok_and(|raft| raft.metrics().borrow_watched().current_term == RaftTerm::default())
 }

@@ -16,111 +16,134 @@ use std::time::Duration;
 
 use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::types::{MemberId, Term};
-use kvorum_state::apply::{Command, Envelope, History, ProposalId};
+use kvorum_state::apply::{Command, Envelope, History, ProposalId, State};
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::codec;
 use crate::error::Error;
-use crate::shared::Shared;
-use crate::types::{CommittedLeaderId, OnAnswer, Proposal, RaftTerm};
+use crate::host::Host;
+use crate::log::Raft;
+use crate::node::levels::LevelStore;
+use crate::node::status::StatusCell;
+use crate::pending::applied::AppliedIndex;
+use crate::timing::Timing;
+use crate::transport::peers::Peers;
+use crate::types::{CommittedLeaderId, Proposal, RaftTerm, ResponseCallback};
 
 /// How often the leader checks whether it can raise the level.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Raises the level and assigns the history ID while this member leads. Returns once neither is left to do.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut status = shared.status.subscribe();
-    loop {
-        let current = *status.borrow_and_update();
-        let can_rise = shared.state.feature_level() < shared.levels.get().allowed;
-        if !can_rise && shared.state.history().is_some() {
-            return;
+pub(crate) struct LevelNegotiation {
+    pub me: MemberId,
+    pub timing: Timing,
+    pub raft: Raft,
+    pub status: StatusCell,
+    pub state: State,
+    pub levels: LevelStore,
+    pub applied: Arc<AppliedIndex>,
+    pub peers: Arc<Peers>,
+    pub host: Host,
+    /// The lock of [`super::change::MembershipChanges`].
+    pub change_lock: Arc<Mutex<()>>,
+}
+
+impl LevelNegotiation {
+    /// Raises the level and assigns the history ID while this member leads. Returns once neither is left to do.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut status = self.status.subscribe();
+        loop {
+            let current = *status.borrow_and_update();
+            let can_rise = self.state.feature_level() < self.levels.get().allowed;
+            if !can_rise && self.state.history().is_some() {
+                return;
+            }
+            let is_applied = if current.is_leader() && self.needs_history() {
+                self.assign_history(current.term).await
+            } else if current.is_leader() && can_rise {
+                self.raise_level(current.term).await
+            } else {
+                // This cannot fail, because `self` holds the sender.
+                let _ = status.changed().await;
+                continue;
+            };
+            if !is_applied {
+                sleep(POLL_INTERVAL).await;
+            }
         }
-        let is_applied = if current.is_leader() && needs_history(&shared) {
-            assign_history(&shared, current.term).await
-        } else if current.is_leader() && can_rise {
-            raise_level(&shared, current.term).await
-        } else {
-            // The sender lives as long as `shared`.
-            let _ = status.changed().await;
-            continue;
+    }
+
+    fn needs_history(&self) -> bool {
+        self.state.feature_level() >= History::FEATURE_LEVEL && self.state.history().is_none()
+    }
+
+    async fn assign_history(&self, term: Term) -> bool {
+        let history = NonZeroU64::new(self.host.random()).unwrap_or(NonZeroU64::MIN);
+        let envelope = Envelope { id: ProposalId::default(), command: Command::AssignHistory(history) };
+        self.append(term, codec::proposal(&envelope.encode())).await
+    }
+
+    async fn raise_level(&self, term: Term) -> bool {
+        // No member may be added between the check and the append.
+        let _changing = self.change_lock.lock().await;
+        let Some(level) = next_level(self.state.feature_level(), &self.allowed_levels()) else {
+            return false;
         };
-        if !is_applied {
-            sleep(POLL_INTERVAL).await;
+        let is_applied = self.append(term, codec::raise_level(level)).await;
+        if is_applied {
+            tracing::info!(feature_level = level.0, "raised the cluster feature level");
+        }
+        is_applied
+    }
+
+    /// Appends an entry to this leader's log, and returns whether it was applied in time. A new leader refuses writes
+    /// until a quorum has responded, so this may take several attempts.
+    async fn append(&self, term: Term, entry: Proposal) -> bool {
+        let leader = CommittedLeaderId::new(RaftTerm(term.0));
+        let (responder, finished) = oneshot::channel();
+        let responder = ResponseCallback::new(move |result| drop(responder.send(result)));
+        self.raft.write(entry).with_leader(leader).responder(responder).await.is_ok()
+            && matches!(timeout(self.timing.request_timeout(), finished).await, Ok(Ok(Ok(_))))
+    }
+
+    /// Returns the level that each member allows, or `None` for a member that is not connected.
+    fn allowed_levels(&self) -> Vec<Option<FeatureLevel>> {
+        let membership = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
+        let levels = |id: MemberId| -> Option<MemberLevels> {
+            if id == self.me { Some(self.levels.get()) } else { self.peers.get(id)?.levels() }
+        };
+        membership.nodes().map(|(id, _)| Some(levels(*id)?.allowed)).collect()
+    }
+
+    /// Waits until the level is as high as the members allow and the cluster has the history ID that the level calls
+    /// for, but at most for a request timeout.
+    pub(crate) async fn wait_until_settled(&self) {
+        let deadline = self.timing.request_deadline();
+        loop {
+            let applied = self.applied.index();
+            let lowest =
+                self.allowed_levels().into_iter().flatten().min().unwrap_or(self.levels.get().allowed);
+            if (lowest <= self.state.feature_level() && !self.needs_history()) || Instant::now() >= deadline {
+                return;
+            }
+            if self.applied.wait(applied + 1, Instant::now() + POLL_INTERVAL).await == Err(Error::Stopped) {
+                return;
+            }
         }
     }
-}
 
-fn needs_history(shared: &Shared) -> bool {
-    shared.state.feature_level() >= History::FEATURE_LEVEL && shared.state.history().is_none()
-}
-
-async fn assign_history(shared: &Shared, term: Term) -> bool {
-    let history = NonZeroU64::new(shared.host.random()).unwrap_or(NonZeroU64::MIN);
-    let envelope = Envelope { id: ProposalId::default(), command: Command::AssignHistory(history) };
-    append(shared, term, codec::proposal(&envelope.encode())).await
-}
-
-async fn raise_level(shared: &Shared, term: Term) -> bool {
-    // No member may be added between the check and the append.
-    let _changing = shared.changing.lock().await;
-    let Some(level) = next_level(shared.state.feature_level(), &allowed_levels(shared)) else { return false };
-    let is_applied = append(shared, term, codec::raise_level(level)).await;
-    if is_applied {
-        tracing::info!(feature_level = level.0, "raised the cluster feature level");
+    /// Fails unless the cluster has reached the level that the command needs.
+    pub(crate) fn require(&self, command: &Command) -> Result<(), Error> {
+        let (what, needed) = (command.name(), command.feature_level());
+        let current = self.state.feature_level();
+        if needed <= current { Ok(()) } else { Err(Error::FeatureLevelTooLow { what, needed, current }) }
     }
-    is_applied
-}
-
-/// Appends an entry to this leader's log, and returns whether it was applied in time. A new leader refuses writes
-/// until a quorum has responded, so this may take several attempts.
-async fn append(shared: &Shared, term: Term, entry: Proposal) -> bool {
-    let Ok(raft) = shared.raft() else { return false };
-    let leader = CommittedLeaderId::new(RaftTerm(term.0));
-    let (responder, finished) = oneshot::channel();
-    let responder = OnAnswer::new(move |result| drop(responder.send(result)));
-    raft.write(entry).with_leader(leader).responder(responder).await.is_ok()
-        && matches!(timeout(shared.request_timeout(), finished).await, Ok(Ok(Ok(_))))
 }
 
 /// Returns the level to raise the cluster to, given the level that each member allows.
 fn next_level(current: FeatureLevel, allowed: &[Option<FeatureLevel>]) -> Option<FeatureLevel> {
     allowed.iter().copied().min()?.filter(|level| *level > current)
-}
-
-/// Returns the level that each member allows, or `None` for a member that is not connected.
-fn allowed_levels(shared: &Shared) -> Vec<Option<FeatureLevel>> {
-    let Ok(raft) = shared.raft() else { return Vec::new() };
-    let membership = Arc::clone(&raft.metrics().borrow_watched().membership_config);
-    let levels = |id: MemberId| -> Option<MemberLevels> {
-        if id == shared.me { Some(shared.levels.get()) } else { shared.peers.get(id)?.levels() }
-    };
-    membership.nodes().map(|(id, _)| Some(levels(*id)?.allowed)).collect()
-}
-
-/// Waits until the level is as high as the members allow and the cluster has the history ID that the level calls for,
-/// but at most for a request timeout.
-pub(crate) async fn wait_until_settled(shared: &Shared) {
-    let deadline = shared.request_deadline();
-    loop {
-        let applied = shared.applied.index();
-        let lowest =
-            allowed_levels(shared).into_iter().flatten().min().unwrap_or(shared.levels.get().allowed);
-        if (lowest <= shared.state.feature_level() && !needs_history(shared)) || Instant::now() >= deadline {
-            return;
-        }
-        if shared.applied.wait(applied + 1, Instant::now() + POLL_INTERVAL).await == Err(Error::Stopped) {
-            return;
-        }
-    }
-}
-
-/// Fails unless the cluster has reached the level that the operation `what` needs.
-pub(crate) fn require(shared: &Shared, what: &'static str, needed: FeatureLevel) -> Result<(), Error> {
-    let current = shared.state.feature_level();
-    if needed <= current { Ok(()) } else { Err(Error::FeatureLevelTooLow { what, needed, current }) }
 }
 
 #[cfg(test)]

@@ -1,3 +1,10 @@
-//! Small pieces of this member's own state that several parts use.
+//! Small pieces of this member's own state that several parts use. Each is shared on its own, so a part holds only
+//! the pieces that it needs. Nothing here calls openraft or a peer.
 
+pub(crate) mod election_timer;
+pub(crate) mod exit;
+pub(crate) mod leader_commit;
 pub(crate) mod levels;
+pub(crate) mod status;
+pub(crate) mod tasks;
+pub(crate) mod vote;

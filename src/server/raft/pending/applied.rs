@@ -1,4 +1,4 @@
-//! How far this member has applied, and who waits for it to get further.
+//! This member's applied index, and the requests that wait for it. A wait never succeeds before its index is applied.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,17 +6,17 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::waker::BatchWaker;
 use crate::error::Error;
-use crate::pending::waker::Courier;
 
 pub(crate) type Waiter = oneshot::Sender<Result<(), Error>>;
 
-/// Indexes here are the clients': the first entry is 1.
+/// Uses client indexes, where the first entry is 1.
 #[derive(Default)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedIndex {
     index: AtomicU64,
     waiting: Mutex<Vec<Wait>>,
-    courier: Courier,
+    waker: BatchWaker,
 }
 
 struct Wait {
@@ -25,26 +25,26 @@ struct Wait {
     waiters: Vec<Waiter>,
 }
 
-impl Applied {
-    pub(crate) fn new(courier: Courier) -> Self {
-        Self { courier, ..Self::default() }
+impl AppliedIndex {
+    pub(crate) fn new(waker: BatchWaker) -> Self {
+        Self { waker, ..Self::default() }
     }
 
     pub(crate) fn index(&self) -> u64 {
         self.index.load(Ordering::Acquire)
     }
 
-    /// Called once a batch of entries was applied.
+    /// Call this after each batch of entries has been applied.
     pub(crate) fn advance(&self, index: u64) {
         self.index.store(index, Ordering::Release);
         let done: Vec<_> = self.waiting.lock().extract_if(.., |wait| wait.index <= index).collect();
         self.release(done);
     }
 
-    /// Answers `waiters` when `index` is applied, or at the deadline with [`Error::TimeoutWaitApplied`].
-    pub(crate) fn when(&self, index: u64, deadline: Instant, waiters: Vec<Waiter>) {
+    /// Completes `waiters` when `index` is applied, or at the deadline with [`Error::TimeoutWaitApplied`].
+    pub(crate) fn register(&self, index: u64, deadline: Instant, waiters: Vec<Waiter>) {
         let wait = Wait { index, deadline, waiters };
-        // Looked at under the lock, so that an advance in between cannot be missed.
+        // The index is read under the lock, so that a concurrent advance cannot be missed.
         let mut waiting = self.waiting.lock();
         if self.index() >= index {
             drop(waiting);
@@ -57,31 +57,31 @@ impl Applied {
     fn release(&self, done: Vec<Wait>) {
         let count = done.iter().map(|wait| wait.waiters.len()).sum();
         if count > 0 {
-            self.courier.carry(count, || done.into_iter().for_each(|wait| answer(wait, &Ok(()))));
+            self.waker.wake(count, || done.into_iter().for_each(|wait| complete(wait, &Ok(()))));
         }
     }
 
     pub(crate) async fn wait(&self, index: u64, deadline: Instant) -> Result<(), Error> {
         let (waiter, applied) = oneshot::channel();
-        self.when(index, deadline, vec![waiter]);
+        self.register(index, deadline, vec![waiter]);
         applied.await.unwrap_or(Err(Error::Stopped))
     }
 
-    pub(crate) fn give_up_late(&self, now: Instant) {
+    pub(crate) fn expire(&self, now: Instant) {
         let mut waiting = self.waiting.lock();
         waiting
             .extract_if(.., |wait| wait.deadline <= now)
-            .for_each(|wait| answer(wait, &Err(Error::TimeoutWaitApplied)));
+            .for_each(|wait| complete(wait, &Err(Error::TimeoutWaitApplied)));
     }
 
     pub(crate) fn stop(&self) {
-        self.waiting.lock().drain(..).for_each(|wait| answer(wait, &Err(Error::Stopped)));
+        self.waiting.lock().drain(..).for_each(|wait| complete(wait, &Err(Error::Stopped)));
     }
 }
 
-fn answer(wait: Wait, result: &Result<(), Error>) {
+fn complete(wait: Wait, result: &Result<(), Error>) {
     for waiter in wait.waiters {
-        // Who asked may have gone.
+        // The caller may have given up.
         let _ = waiter.send(result.clone());
     }
 }
@@ -92,18 +92,18 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test]
-    async fn waiters_are_answered_in_their_turn() {
-        let applied = Applied::default();
+    async fn a_wait_ends_at_its_index_or_its_deadline() {
+        let applied = AppliedIndex::default();
         let later = Instant::now() + Duration::from_secs(60);
-        let (first, mut first_answer) = oneshot::channel();
-        let (second, mut second_answer) = oneshot::channel();
-        applied.when(3, later, vec![first]);
-        applied.when(5, later, vec![second]);
+        let (first, mut first_result) = oneshot::channel();
+        let (second, mut second_result) = oneshot::channel();
+        applied.register(3, later, vec![first]);
+        applied.register(5, later, vec![second]);
         applied.advance(4);
-        assert_eq!(first_answer.try_recv(), Ok(Ok(())));
-        assert!(second_answer.try_recv().is_err());
-        applied.give_up_late(later);
-        assert_eq!(second_answer.try_recv(), Ok(Err(Error::TimeoutWaitApplied)));
+        assert_eq!(first_result.try_recv(), Ok(Ok(())));
+        assert!(second_result.try_recv().is_err());
+        applied.expire(later);
+        assert_eq!(second_result.try_recv(), Ok(Err(Error::TimeoutWaitApplied)));
         assert_eq!(applied.wait(4, later).await, Ok(()));
     }
 }

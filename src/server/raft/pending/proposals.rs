@@ -1,21 +1,20 @@
-//! The proposals of this member that wait for their answer.
+//! This member's proposals that wait for their result. No write is applied twice.
 //!
-//! A proposal lives here from [`Proposals::add`] until the state machine of this very member applied
-//! it (whoever led), or until it is given up. In between it is, in turn:
+//! A proposal stays in the table until this member applies it, whichever member leads, or until it times out.
 //!
-//! - *queued*: nobody has it but us;
-//! - *sent* in a term: the leader of that term, and no other, may have it in its log;
-//! - *parked*: a leader said that it did not take it; it is queued again when the leader changes
-//!   or at the next tick.
+//! | State | Meaning |
+//! |---|---|
+//! | queued | It is in no log |
+//! | sent in a term | Only the leader of that term may have appended it |
+//! | parked | A leader has refused it. It is queued again when the leader changes, or at the next tick |
 //!
-//! A proposal is sent once a term. It is sent anew only when it is certain that the first sending
-//! came to nothing: the leader refused it, or this member applied the first entry of a later term
-//! without having met it. So no write is applied twice. A queued proposal whose caller has gone is dropped, so that it
-//! cannot overwrite what the client has since written through another member.
+//! A proposal is sent again only if the first attempt has certainly failed: the leader refused it, or this member
+//! applied the first entry of a later term without having seen it. A queued proposal whose caller has given up is
+//! dropped, so that it cannot overwrite what the client has since written through another member.
 //!
-//! Every member tells proposals that come twice by their numbers, and knows the last [`PROPOSAL_WINDOW`] of them. So no more than
-//! that wait here at a time, they are sent in the order of their numbers, and one that has fallen so far behind what was
-//! sent already is given up: it would be taken for applied.
+//! The state machine detects duplicates by sequence number, and remembers the last [`PROPOSAL_WINDOW`] of them. So at
+//! most that many proposals wait here, and they are sent in sequence order. A proposal that falls a whole window behind
+//! the highest one sent fails, because the state machine would take it for a duplicate.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,17 +22,19 @@ use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kvorum_core::types::{LogIndex, Term};
-use kvorum_state::apply::{Outcome, PROPOSAL_WINDOW};
+use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_state::apply::{Command, Envelope, Outcome, PROPOSAL_WINDOW, ProposalId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
+use super::waker::BatchWaker;
+use crate::codec;
 use crate::error::Error;
-use crate::pending::waker::Courier;
+use crate::node::status::StatusCell;
 use crate::types::Proposal;
 
-/// The answer to a proposal that was applied.
+/// The result of a proposal that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposed {
     pub outcome: Outcome,
@@ -41,44 +42,47 @@ pub struct Proposed {
     pub index: LogIndex,
 }
 
-pub(crate) type Answer = Result<Proposed, Error>;
+pub(crate) type Response = Result<Proposed, Error>;
 
 /// How long proposals may wait.
 #[derive(Clone, Copy)]
-pub(crate) struct Limits {
-    pub patience: Duration,
-    pub grace: Duration,
-    /// The term, if it has a leader now.
-    pub leading: Option<u64>,
+pub(crate) struct Timeouts {
+    pub request: Duration,
+    /// Counts from the moment at which the forward link broke.
+    pub link_lost: Duration,
+    /// The current term, if it has a leader.
+    pub leader_term: Option<u64>,
 }
 
-/// One proposal on its way to a leader.
+/// A proposal that is being sent to a leader.
 pub(crate) struct Outgoing {
     pub sequence: u64,
     pub proposal: Proposal,
 }
 
 pub(crate) struct Proposals {
+    me: MemberId,
+    status: StatusCell,
     next_sequence: AtomicU64,
     table: Mutex<Table>,
     queued: Notify,
-    courier: Courier,
+    waker: BatchWaker,
 }
 
 struct Table {
     waiting: BTreeMap<u64, Waiting>,
     queue: Vec<u64>,
     parked: Vec<u64>,
-    /// The highest number that a leader may have.
+    /// The highest sequence number that has been sent.
     sent_through: u64,
-    stopped: bool,
+    is_stopped: bool,
 }
 
 struct Waiting {
     proposal: Proposal,
-    answer: oneshot::Sender<Answer>,
+    response: oneshot::Sender<Response>,
     since: Instant,
-    /// The term in which it was sent; none while queued or parked.
+    /// The term in which it was sent, or `None` while it is queued or parked.
     sent: Option<u64>,
     /// When the link it was sent on broke.
     link_lost: Option<Instant>,
@@ -86,67 +90,96 @@ struct Waiting {
 }
 
 impl Proposals {
-    /// Sequences start at random, so that entries of this member's earlier lives, replayed at a
-    /// restart, are never taken for today's proposals; in the lower half, so that they never wrap.
-    pub(crate) fn new(courier: Courier, random: u64) -> Self {
+    /// Sequence numbers start at random, so that entries from before a restart are never mistaken for current proposals
+    /// when they are replayed. They start in the lower half of the range, so that they never wrap.
+    pub(crate) fn new(me: MemberId, status: StatusCell, waker: BatchWaker, random: u64) -> Self {
         let first = random >> 1;
         let table = Table {
             waiting: BTreeMap::new(),
             queue: Vec::new(),
             parked: Vec::new(),
             sent_through: first,
-            stopped: false,
+            is_stopped: false,
         };
         Self {
+            me,
+            status,
             next_sequence: AtomicU64::new(first),
             table: Mutex::new(table),
             queued: Notify::new(),
-            courier,
+            waker,
         }
+    }
+
+    /// Proposes a command on behalf of the server, without the limits on clients, and waits until it is applied here.
+    pub(crate) async fn propose_internal(&self, command: Command) -> Response {
+        self.enqueue(command, usize::MAX, None)?.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Queues a command of at most `bytes_max`. Proposals enter the log in this order, unless they have to be sent
+    /// again. The permit is held until the proposal completes, even if the caller gives up.
+    pub(crate) fn enqueue(
+        &self,
+        command: Command,
+        bytes_max: usize,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<oneshot::Receiver<Response>, Error> {
+        let sequence = self.next_sequence();
+        let envelope = Envelope { id: ProposalId { origin: self.me, sequence }, command }.encode();
+        if envelope.len() > bytes_max {
+            return Err(Error::TooLarge);
+        }
+        Ok(self.add(sequence, codec::proposal(&envelope), permit))
     }
 
     pub(crate) fn next_sequence(&self) -> u64 {
         self.next_sequence.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes a proposal in, or answers at once that there are too many.
+    /// Queues an encoded proposal, or fails it at once if the table is full.
     pub(crate) fn add(
         &self,
         sequence: u64,
         proposal: Proposal,
         permit: Option<OwnedSemaphorePermit>,
-    ) -> oneshot::Receiver<Answer> {
-        let (answer, answered) = oneshot::channel();
+    ) -> oneshot::Receiver<Response> {
+        let (response, receiver) = oneshot::channel();
         let mut table = self.table.lock();
         let refusal = match table.waiting.len() as u64 {
-            _ if table.stopped => Some(Error::Stopped),
+            _ if table.is_stopped => Some(Error::Stopped),
             PROPOSAL_WINDOW.. => Some(Error::TooManyRequests),
             _ => None,
         };
         if let Some(refusal) = refusal {
             drop(table);
-            let _ = answer.send(Err(refusal));
-            return answered;
+            let _ = response.send(Err(refusal));
+            return receiver;
         }
-        let waiting =
-            Waiting { proposal, answer, since: Instant::now(), sent: None, link_lost: None, _permit: permit };
+        let waiting = Waiting {
+            proposal,
+            response,
+            since: Instant::now(),
+            sent: None,
+            link_lost: None,
+            _permit: permit,
+        };
         table.waiting.insert(sequence, waiting);
         table.queue.push(sequence);
-        // One wake-up a batch: whoever finds the queue empty rings.
+        // Only the first proposal of a batch wakes the Raft thread.
         if table.queue.len() == 1 {
             drop(table);
             self.queued.notify_one();
         }
-        answered
+        receiver
     }
 
-    /// Whether somebody still waits for the answer to this one.
+    /// Returns whether the caller still waits for this proposal.
     pub(crate) fn is_awaited(&self, sequence: u64) -> bool {
-        self.table.lock().waiting.get(&sequence).is_some_and(|waiting| !waiting.answer.is_closed())
+        self.table.lock().waiting.get(&sequence).is_some_and(|waiting| !waiting.response.is_closed())
     }
 
-    /// Resolves when something may be queued.
-    pub(crate) async fn queued(&self) {
+    /// Resolves when the queue may have become non-empty.
+    pub(crate) async fn wait_for_queued(&self) {
         self.queued.notified().await;
     }
 
@@ -159,13 +192,13 @@ impl Proposals {
         let mut outgoing = Vec::with_capacity(queue.len());
         for sequence in queue {
             let Entry::Occupied(mut entry) = all.entry(sequence) else { continue };
-            if entry.get().answer.is_closed() {
+            if entry.get().response.is_closed() {
                 entry.remove();
                 continue;
             }
             if *sent_through >= sequence + PROPOSAL_WINDOW {
-                // In no log; who asked may have gone.
-                let _ = entry.remove().answer.send(Err(Error::LeaderChanged));
+                // It is in no log. The caller may have given up.
+                let _ = entry.remove().response.send(Err(Error::LeaderChanged));
                 continue;
             }
             *sent_through = sequence.max(*sent_through);
@@ -177,8 +210,17 @@ impl Proposals {
         outgoing
     }
 
-    /// The leader of `term` did not take these and never will.
-    pub(crate) fn refused(&self, term: u64, sequences: impl IntoIterator<Item = u64>) {
+    /// Records that the leader of `term` has not appended these proposals and never will. They wait for the next
+    /// leader, unless there is one already.
+    pub(crate) fn mark_refused(&self, term: u64, sequences: impl IntoIterator<Item = u64>) {
+        self.park(term, sequences);
+        let status = self.status.get();
+        if status.term.0 > term && status.leader.is_some() {
+            self.unpark();
+        }
+    }
+
+    fn park(&self, term: u64, sequences: impl IntoIterator<Item = u64>) {
         let mut table = self.table.lock();
         for sequence in sequences {
             let Some(waiting) = table.waiting.get_mut(&sequence) else { continue };
@@ -189,7 +231,7 @@ impl Proposals {
         }
     }
 
-    /// Queues again what leaders refused, and rings for what had no leader to go to.
+    /// Queues the parked proposals again, and wakes the submitter for any that had no leader.
     pub(crate) fn unpark(&self) {
         let mut table = self.table.lock();
         let parked = mem::take(&mut table.parked);
@@ -199,29 +241,30 @@ impl Proposals {
         }
     }
 
-    /// These were applied.
-    pub(crate) fn answer(&self, answers: impl IntoIterator<Item = (u64, Answer)>) {
+    /// Completes proposals that have been applied.
+    pub(crate) fn complete(&self, responses: impl IntoIterator<Item = (u64, Response)>) {
         let mut table = self.table.lock();
-        let found: Vec<_> = answers
+        let found: Vec<_> = responses
             .into_iter()
-            .filter_map(|(sequence, answer)| Some((table.waiting.remove(&sequence)?, answer)))
+            .filter_map(|(sequence, response)| Some((table.waiting.remove(&sequence)?, response)))
             .collect();
-        // Waking the askers takes longer than finding them, and new ones want the table.
+        // Waking the callers is slow, so release the table for new proposals first.
         drop(table);
         if found.is_empty() {
             return;
         }
-        self.courier.carry(found.len(), || {
-            for (waiting, answer) in found {
-                // Who asked may have gone.
-                let _ = waiting.answer.send(answer);
+        self.waker.wake(found.len(), || {
+            for (waiting, response) in found {
+                // The caller may have given up.
+                let _ = waiting.response.send(response);
             }
         });
     }
 
-    /// The first entry of `term` was applied: what was sent in an earlier term and has not been met
-    /// by now never will be, so it is queued anew. So is what the leader refused before anybody had answered it.
-    pub(crate) fn term_began(&self, term: u64) {
+    /// Call this after applying the first entry of `term`. A proposal from an earlier term that has not been applied by
+    /// now never will be, so it is queued again. So is one that the new leader refused before a quorum had responded to
+    /// it.
+    pub(crate) fn start_term(&self, term: u64) {
         let mut table = self.table.lock();
         let Table { waiting, queue, parked, .. } = &mut *table;
         queue.append(parked);
@@ -234,45 +277,45 @@ impl Proposals {
         self.queued.notify_one();
     }
 
-    /// Entries were skipped (a snapshot came instead): what was sent may or may not be among them.
-    pub(crate) fn lose_track(&self) {
+    /// Fails the proposals that have been sent, because an installed snapshot may or may not include them.
+    pub(crate) fn fail_sent(&self) {
         let mut table = self.table.lock();
         let sent = table.waiting.extract_if(.., |_, waiting| waiting.sent.is_some());
-        sent.for_each(|(_, waiting)| drop(waiting.answer.send(Err(Error::LeaderChanged))));
+        sent.for_each(|(_, waiting)| drop(waiting.response.send(Err(Error::LeaderChanged))));
     }
 
-    /// The link to the leader of `term` broke; what went over it may have been lost.
-    pub(crate) fn link_lost(&self, term: u64, now: Instant) {
+    /// Records that the link to the leader of `term` broke, so proposals sent over it may be lost.
+    pub(crate) fn mark_link_lost(&self, term: u64, now: Instant) {
         let mut table = self.table.lock();
         for waiting in table.waiting.values_mut().filter(|waiting| waiting.sent == Some(term)) {
             waiting.link_lost.get_or_insert(now);
         }
     }
 
-    /// Gives up what waited longer than `patience`, and what was lost with its link: the link broke
-    /// longer than `grace` ago, and the term it was sent in still goes on (`leading`), so that no new
-    /// term will tell. `why` refines the first kind's error from the time of the proposal.
-    pub(crate) fn give_up_late(&self, now: Instant, limits: Limits, why: impl Fn(Instant) -> Error) {
+    /// Fails the proposals that have timed out, with the error that `timeout_error` derives from their start time. Also
+    /// fails those whose link broke while their term continues, because no new term will reveal their outcome.
+    pub(crate) fn expire(&self, now: Instant, timeouts: Timeouts, timeout_error: impl Fn(Instant) -> Error) {
         let is_lost = |waiting: &Waiting| {
-            let long_ago = waiting.link_lost.is_some_and(|lost| now - lost >= limits.grace);
-            long_ago && waiting.sent.is_some() && waiting.sent == limits.leading
+            let is_overdue = waiting.link_lost.is_some_and(|lost| now - lost >= timeouts.link_lost);
+            is_overdue && waiting.sent.is_some() && waiting.sent == timeouts.leader_term
         };
         let mut table = self.table.lock();
         let late = table
             .waiting
-            .extract_if(.., |_, waiting| now - waiting.since >= limits.patience || is_lost(waiting));
+            .extract_if(.., |_, waiting| now - waiting.since >= timeouts.request || is_lost(waiting));
         for (_, waiting) in late {
-            let error = if is_lost(&waiting) { Error::TimeoutConnectionLost } else { why(waiting.since) };
-            // Who asked may have gone.
-            let _ = waiting.answer.send(Err(error));
+            let error =
+                if is_lost(&waiting) { Error::TimeoutConnectionLost } else { timeout_error(waiting.since) };
+            // The caller may have given up.
+            let _ = waiting.response.send(Err(error));
         }
     }
 
     pub(crate) fn stop(&self) {
         let mut table = self.table.lock();
-        table.stopped = true;
+        table.is_stopped = true;
         for (_, waiting) in std::mem::take(&mut table.waiting) {
-            let _ = waiting.answer.send(Err(Error::Stopped));
+            let _ = waiting.response.send(Err(Error::Stopped));
         }
     }
 }
@@ -280,18 +323,20 @@ impl Proposals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec;
-    use kvorum_core::types::MemberId;
-    use kvorum_state::apply::{Applier, Command, Envelope, ProposalId};
+    use kvorum_state::apply::Applier;
 
-    fn proposals_with_one() -> (Proposals, u64, oneshot::Receiver<Answer>) {
-        let proposals = Proposals::new(Courier::default(), rand::random());
-        let sequence = proposals.next_sequence();
-        let answered = proposals.add(sequence, codec::proposal(b"write"), None);
-        (proposals, sequence, answered)
+    fn new_table() -> Proposals {
+        Proposals::new(MemberId(1), StatusCell::default(), BatchWaker::default(), rand::random())
     }
 
-    fn add(proposals: &Proposals) -> oneshot::Receiver<Answer> {
+    fn proposals_with_one() -> (Proposals, u64, oneshot::Receiver<Response>) {
+        let proposals = new_table();
+        let sequence = proposals.next_sequence();
+        let receiver = proposals.add(sequence, codec::proposal(b"write"), None);
+        (proposals, sequence, receiver)
+    }
+
+    fn add(proposals: &Proposals) -> oneshot::Receiver<Response> {
         proposals.add(proposals.next_sequence(), codec::proposal(b"write"), None)
     }
 
@@ -301,23 +346,23 @@ mod tests {
 
     #[test]
     fn a_proposal_is_sent_once_a_term_and_anew_only_when_the_next_term_began_without_it() {
-        let (proposals, _, _answered) = proposals_with_one();
+        let (proposals, _, _receiver) = proposals_with_one();
         assert_eq!(taken(&proposals, 4), 1);
         assert_eq!(taken(&proposals, 4), 0);
-        proposals.term_began(4);
-        assert_eq!(taken(&proposals, 4), 0, "its own term's first entry says nothing");
-        proposals.term_began(5);
+        proposals.start_term(4);
+        assert_eq!(taken(&proposals, 4), 0, "the first entry of its own term proves nothing");
+        proposals.start_term(5);
         assert_eq!(taken(&proposals, 5), 1);
     }
 
     #[test]
     fn one_is_awaited_until_it_is_answered_or_whoever_asked_has_gone() {
-        let (proposals, sequence, answered) = proposals_with_one();
+        let (proposals, sequence, receiver) = proposals_with_one();
         assert!(proposals.is_awaited(sequence) && !proposals.is_awaited(sequence.wrapping_add(1)));
-        drop(answered);
+        drop(receiver);
         assert!(!proposals.is_awaited(sequence));
-        let (proposals, sequence, _answered) = proposals_with_one();
-        proposals.answer([(sequence, Err(Error::Timeout))]);
+        let (proposals, sequence, _receiver) = proposals_with_one();
+        proposals.complete([(sequence, Err(Error::Timeout))]);
         assert!(!proposals.is_awaited(sequence));
     }
 
@@ -327,19 +372,19 @@ mod tests {
         drop(add(&proposals));
         assert_eq!(taken(&proposals, 4), 1);
         drop(sent);
-        proposals.term_began(5);
+        proposals.start_term(5);
         assert_eq!(taken(&proposals, 5), 0);
         assert!(proposals.table.lock().waiting.is_empty());
     }
 
     #[test]
     fn a_refused_one_waits_parked_and_is_sent_again() {
-        let (proposals, sequence, _answered) = proposals_with_one();
+        let (proposals, sequence, _receiver) = proposals_with_one();
         assert_eq!(taken(&proposals, 4), 1);
-        proposals.refused(3, [sequence]);
+        proposals.park(3, [sequence]);
         proposals.unpark();
-        assert_eq!(taken(&proposals, 4), 0, "a refusal of another term is not about this sending");
-        proposals.refused(4, [sequence]);
+        assert_eq!(taken(&proposals, 4), 0, "a refusal of another term does not apply");
+        proposals.park(4, [sequence]);
         assert_eq!(taken(&proposals, 4), 0);
         proposals.unpark();
         assert_eq!(taken(&proposals, 4), 1);
@@ -347,47 +392,49 @@ mod tests {
 
     #[test]
     fn what_a_snapshot_may_have_swallowed_is_answered_as_unknown() {
-        let (proposals, _, mut answered) = proposals_with_one();
-        proposals.lose_track();
-        assert!(answered.try_recv().is_err(), "nobody has it yet");
+        let (proposals, _, mut receiver) = proposals_with_one();
+        proposals.fail_sent();
+        assert!(receiver.try_recv().is_err(), "it has not been sent");
         proposals.take(1);
-        proposals.lose_track();
-        assert_eq!(answered.try_recv().unwrap(), Err(Error::LeaderChanged));
+        proposals.fail_sent();
+        assert_eq!(receiver.try_recv().unwrap(), Err(Error::LeaderChanged));
     }
 
     #[test]
     fn what_no_leader_took_is_sent_again_in_order() {
-        let proposals = Proposals::new(Courier::default(), rand::random());
-        let answers: Vec<_> = (0..100).map(|_| add(&proposals)).collect();
+        let proposals = new_table();
+        let responses: Vec<_> = (0..100).map(|_| add(&proposals)).collect();
         let sent = |term| proposals.take(term).iter().map(|outgoing| outgoing.sequence).collect::<Vec<_>>();
         let first = sent(1);
         assert!(first.is_sorted());
-        proposals.refused(1, first[..50].iter().rev().copied());
+        proposals.park(1, first[..50].iter().rev().copied());
         let newer = add(&proposals);
-        proposals.term_began(2);
+        proposals.start_term(2);
         proposals.unpark();
         let again = sent(2);
         assert_eq!(again[..100], first);
-        assert_eq!(again.len(), 101, "and what came meanwhile is behind them");
-        drop((answers, newer));
+        assert_eq!(again.len(), 101, "the newer one comes last");
+        drop((responses, newer));
     }
 
     #[test]
     fn no_more_wait_than_members_can_tell_apart() {
-        let proposals = Proposals::new(Courier::default(), rand::random());
-        let mut answers: Vec<_> = (0..PROPOSAL_WINDOW).map(|_| add(&proposals)).collect();
+        let proposals = new_table();
+        let mut responses: Vec<_> = (0..PROPOSAL_WINDOW).map(|_| add(&proposals)).collect();
         assert_eq!(add(&proposals).try_recv().unwrap(), Err(Error::TooManyRequests));
         assert_eq!(taken(&proposals, 1) as u64, PROPOSAL_WINDOW);
         assert_eq!(add(&proposals).try_recv().unwrap(), Err(Error::TooManyRequests), "sent ones wait, too");
-        proposals.lose_track();
-        assert!(add(&proposals).try_recv().is_err(), "there is room again");
-        assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap() == Err(Error::LeaderChanged)));
+        proposals.fail_sent();
+        assert!(add(&proposals).try_recv().is_err(), "the table has space again");
+        assert!(
+            responses.iter_mut().all(|response| response.try_recv().unwrap() == Err(Error::LeaderChanged))
+        );
     }
 
     #[test]
     fn none_that_was_left_behind_is_taken_for_applied() {
         for behind in [PROPOSAL_WINDOW - 2, PROPOSAL_WINDOW - 1, PROPOSAL_WINDOW] {
-            let (proposals, lost, mut answered) = proposals_with_one();
+            let (proposals, lost, mut receiver) = proposals_with_one();
             assert_eq!(taken(&proposals, 1), 1);
             let (mut applier, mut index) = (Applier::new(), 0);
             let mut is_taken = |sequence| {
@@ -397,19 +444,19 @@ mod tests {
                 applier.apply(LogIndex(index), Term(1), envelope, &|| true).outcome.is_ok()
             };
             for _ in 0..behind {
-                let _answered = add(&proposals);
+                let _receiver = add(&proposals);
                 let sequence = proposals.take(1)[0].sequence;
                 assert!(is_taken(sequence));
-                proposals.answer([(sequence, Err(Error::Timeout))]);
+                proposals.complete([(sequence, Err(Error::Timeout))]);
             }
-            proposals.term_began(2);
+            proposals.start_term(2);
             let again: Vec<_> = proposals.take(2).iter().map(|outgoing| outgoing.sequence).collect();
             if behind < PROPOSAL_WINDOW {
                 assert_eq!(again, [lost]);
                 assert!(is_taken(lost), "{behind} later ones were applied before it");
             } else {
                 assert!(again.is_empty());
-                assert_eq!(answered.try_recv().unwrap(), Err(Error::LeaderChanged));
+                assert_eq!(receiver.try_recv().unwrap(), Err(Error::LeaderChanged));
                 assert!(!is_taken(lost), "members would have refused it");
             }
         }
@@ -418,18 +465,18 @@ mod tests {
     #[test]
     fn late_ones_are_given_up_with_the_reason() {
         let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
-        let limits = Limits { patience: minute, grace: second, leading: Some(1) };
-        let (proposals, _, mut answered) = proposals_with_one();
+        let timeouts = Timeouts { request: minute, link_lost: second, leader_term: Some(1) };
+        let (proposals, _, mut receiver) = proposals_with_one();
         let now = Instant::now();
         proposals.take(1);
-        proposals.give_up_late(now + second, limits, |_| Error::Timeout);
-        proposals.link_lost(1, now);
-        proposals.give_up_late(now + second, Limits { leading: None, ..limits }, |_| Error::Timeout);
-        assert!(answered.try_recv().is_err(), "without a leader the next term will tell");
-        proposals.give_up_late(now + second, limits, |_| Error::Timeout);
-        assert_eq!(answered.try_recv().unwrap(), Err(Error::TimeoutConnectionLost));
-        let (proposals, _, mut answered) = proposals_with_one();
-        proposals.give_up_late(now + minute + second, limits, |_| Error::Timeout);
-        assert_eq!(answered.try_recv().unwrap(), Err(Error::Timeout));
+        proposals.expire(now + second, timeouts, |_| Error::Timeout);
+        proposals.mark_link_lost(1, now);
+        proposals.expire(now + second, Timeouts { leader_term: None, ..timeouts }, |_| Error::Timeout);
+        assert!(receiver.try_recv().is_err(), "without a leader the next term decides");
+        proposals.expire(now + second, timeouts, |_| Error::Timeout);
+        assert_eq!(receiver.try_recv().unwrap(), Err(Error::TimeoutConnectionLost));
+        let (proposals, _, mut receiver) = proposals_with_one();
+        proposals.expire(now + minute + second, timeouts, |_| Error::Timeout);
+        assert_eq!(receiver.try_recv().unwrap(), Err(Error::Timeout));
     }
 }

@@ -1,54 +1,39 @@
-//! One wake-up for many, where the callers' thread and the Raft thread meet.
+//! Wakes many callers with one cross-thread wake-up.
 //!
-//! To wake a task of another thread's runtime costs a system call. So answers to many go over together,
-//! to a task beside the callers that hands them out there; and readers ring the Raft thread once all that
-//! are ready at the moment have joined.
-
-use std::sync::Arc;
+//! Waking a task on another thread's runtime costs a system call. So a batch of responses goes to one task on the
+//! callers' runtime, which completes them there.
 
 use tokio::sync::mpsc;
 
 use crate::host::Host;
-use crate::shared::Shared;
 
-type Delivery = Box<dyn FnOnce() + Send>;
+type Batch = Box<dyn FnOnce() + Send>;
 
-/// The Raft thread's end; cheap to clone. The default one hands out where it is called.
+/// The Raft thread's end, which is cheap to clone. The default waker runs each batch on the calling thread.
 #[derive(Clone, Default)]
-pub(crate) struct Courier(Option<mpsc::UnboundedSender<Delivery>>);
+pub(crate) struct BatchWaker(Option<mpsc::UnboundedSender<Batch>>);
 
-impl Courier {
-    /// Returns a courier to the callers' runtime.
-    pub(crate) fn to(callers: &Host) -> Self {
-        let (send, mut deliveries) = mpsc::unbounded_channel::<Delivery>();
-        // Ends with the last sender.
+impl BatchWaker {
+    /// Returns a waker for the callers on this host's runtime.
+    pub(crate) fn new(callers: &Host) -> Self {
+        let (sender, mut batches) = mpsc::unbounded_channel::<Batch>();
+        // The task ends when the last sender is dropped.
         callers.spawn(async move {
-            while let Some(hand_out) = deliveries.recv().await {
-                hand_out();
+            while let Some(complete) = batches.recv().await {
+                complete();
             }
         });
-        Self(Some(send))
+        Self(Some(sender))
     }
 
-    /// Runs `hand_out`, which wakes `count` callers.
-    pub(crate) fn carry(&self, count: usize, hand_out: impl FnOnce() + Send + 'static) {
+    /// Runs `complete`, which wakes `count` callers.
+    pub(crate) fn wake(&self, count: usize, complete: impl FnOnce() + Send + 'static) {
         match &self.0 {
-            Some(courier) if count > 1 => {
-                // Fails when the callers' runtime has ended, and they with it.
-                let _ = courier.send(Box::new(hand_out));
+            Some(sender) if count > 1 => {
+                // This fails only if the callers' runtime has shut down, and then no caller is left.
+                let _ = sender.send(Box::new(complete));
             }
-            _ => hand_out(),
+            _ => complete(),
         }
     }
-}
-
-/// Rings the Raft thread for the readers who joined, from the callers' runtime if there is one.
-pub(crate) fn ring_for_readers(shared: &Arc<Shared>, callers: Option<&Host>) {
-    let ringing = Arc::clone(shared);
-    callers.unwrap_or(&shared.host).spawn(async move {
-        tokio::select! {
-            () = ringing.stop.cancelled() => {}
-            () = ringing.reads.gather() => {}
-        }
-    });
 }

@@ -1,16 +1,14 @@
-//! A log that is made to begin anew with one voter, after the majority is lost. Done on the disk, before Raft
-//! starts on it.
+//! Forces a new cluster with one voter after a loss of quorum, by rewriting that member's WAL before Raft starts.
 //!
-//! The whole tail is kept: an entry that nobody acknowledged may appear, one that was acknowledged may not
-//! vanish. (etcd's `--force-new-cluster` cuts the log behind the last entry that is known to be committed, and
-//! followers hear of that one message late.) Behind the tail come, in a term above every one seen here: the vote,
-//! revisions to leave out where something may be lost, and the membership of this member alone, which makes all
-//! of it committed. The others leave the replicated list as if they had been removed.
+//! The whole log is kept, so an unacknowledged write may appear, but an acknowledged one in this log never vanishes.
+//! (etcd's `--force-new-cluster` truncates the log at the known commit index, which on a follower lags by one message.)
+//! These records follow, in a term above any that this member has seen: a vote, a revision bump if writes may be lost,
+//! and a membership of this member alone, which commits everything. The other members count as removed.
 //!
-//! Of a damaged disk that is done to what can be read of it, which `salvage` makes a whole log of before.
+//! If the WAL is damaged, [`super::salvage`] first rewrites it from its readable part.
 //!
-//! What is written follows from [`Anew`] alone, and first cuts off whatever an earlier attempt has left: doing it
-//! again after a crash ends the same.
+//! The records depend only on [`Anew`], and they first truncate what an earlier attempt has written. So repeating the
+//! operation after a crash gives the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,42 +23,41 @@ use kvorum_storage::Checkpoints;
 use kvorum_storage::fs::{Disk, Fs};
 use kvorum_storage::wal::{Entry, Look, Options, Record, Wal};
 
-use crate::codec;
-use crate::codec::bad;
+use super::position::last_membership;
+use super::salvage;
+use crate::codec::{self, invalid_data};
 use crate::log::checkpoint;
-use crate::recovery::position::last_membership;
-use crate::recovery::salvage;
 use crate::types::{Membership, Payload, RaftTerm, SnapshotMeta, Vote};
 
-/// One voter and what it keeps.
+/// The only voter of the new cluster, and the entries that it keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Anew {
     pub me: MemberId,
-    /// The last entry that is kept; the log must end with it, but for what an earlier attempt has left.
+    /// The last entry to keep. The log must end with it, apart from what an earlier attempt has written.
     pub last: LogId,
-    /// The term of what is written: above every term that this disk has seen.
+    /// The term of the new entries. It must exceed every term that this member has seen.
     pub term: u64,
-    /// Revisions to leave out and mark as compacted; 0 for none.
+    /// The number of revisions to skip and mark as compacted, or 0.
     pub bump: u64,
 }
 
-/// Writes it; durable when this returns. No server may run on the disk. What cannot be read of a damaged one is gone
-/// then.
+/// Durably forces a new cluster. No server may be running on the data directory. The unreadable part of a damaged WAL
+/// is discarded.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] when log or checkpoints are so damaged that what can be read does not reach the last
-/// entry that is to be kept, or do not know this member; any other kind when they cannot be read or written now.
+/// [`io::ErrorKind::InvalidData`] if the readable data does not reach the last entry to keep, or does not list this
+/// member. Any other kind is an I/O error.
 pub fn begin_anew(wal: &Path, snap: &Path, anew: &Anew) -> io::Result<()> {
     let fs: Arc<dyn Fs> = Arc::new(Disk::default());
     let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
     let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
-    salvage::mend(&fs, wal, checkpoint.as_ref(), anew.last)?;
-    // After the log: without it, an older checkpoint is not where the disk stands.
+    salvage::repair(&fs, wal, checkpoint.as_ref(), anew.last)?;
+    // This must follow the repair, because an older checkpoint is current only together with the log.
     Checkpoints::drop_newer_at(snap, file.map(|file| file.position))?;
-    begin_anew_on(fs, wal, checkpoint.unwrap_or_default(), anew)
+    rewrite_wal(fs, wal, checkpoint.unwrap_or_default(), anew)
 }
 
-fn begin_anew_on(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<()> {
+fn rewrite_wal(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<()> {
     let mut log = Look::on(&*fs, wal)?;
     if let Some(damage) = log.damage.take() {
         return Err(damage.into());
@@ -71,26 +68,30 @@ fn begin_anew_on(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &A
 }
 
 fn records(log: &Look, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<Vec<Record>> {
-    // Inside, the first entry is 0: what clients count as the last index is where the new entries begin.
-    let begin = anew.last.index.0;
-    let last =
-        begin.checked_sub(1).ok_or_else(|| bad("cannot force a new cluster from an empty log".into()))?;
-    let members = last_membership(log, begin)?.unwrap_or(checkpoint.last_membership);
+    // openraft counts from 0, so the last client index is the index of the first new entry.
+    let first_new = anew.last.index.0;
+    let last = first_new
+        .checked_sub(1)
+        .ok_or_else(|| invalid_data("cannot force a new cluster from an empty log".into()))?;
+    let members = last_membership(log, first_new)?.unwrap_or(checkpoint.last_membership);
     let Some(me) = members.membership().get_node(&anew.me).cloned() else {
-        return Err(bad(format!("member {} does not belong to the last membership of its log", anew.me)));
+        return Err(invalid_data(format!(
+            "member {} does not belong to the last membership of its log",
+            anew.me
+        )));
     };
     let mut records = Vec::new();
-    // A checkpoint that came from a leader is ahead of the log until the log is told.
-    if let Some(held) = checkpoint.last_log_id.filter(|held| held.index >= last)
-        && log.recovered.last.is_none_or(|end| end < held.index)
+    // An installed snapshot is ahead of the log until the purge has been recorded.
+    if let Some(base) = checkpoint.last_log_id.filter(|base| base.index >= last)
+        && log.recovered.last.is_none_or(|end| end < base.index)
     {
-        records.push(Record::Purged { through: held.index, position: codec::position_bytes(&held) });
+        records.push(Record::Purged { through: base.index, position: codec::position_bytes(&base) });
     }
     records.push(Record::TruncateAfter(Some(last)));
     records.push(Record::Vote(codec::vote_bytes(&Vote::new(RaftTerm(anew.term), anew.me))));
     let alone = Membership::new(vec![BTreeSet::from([anew.me])], BTreeMap::from([(anew.me, me)]));
-    let alone = alone.map_err(|error| bad(error.to_string()))?;
-    let mut index = begin;
+    let alone = alone.map_err(|error| invalid_data(error.to_string()))?;
+    let mut index = first_new;
     for payload in bump(anew.bump).into_iter().chain([Payload::Membership(alone)]) {
         let payload = codec::payload_bytes(&payload);
         records.push(Record::Entry(Entry { index, term: anew.term, payload }));
@@ -135,19 +136,19 @@ mod tests {
             Record::Entry(Entry { index, term, payload: codec::payload_bytes(&payload) })
         };
         let vote = Record::Vote(codec::vote_bytes(&Vote::new(RaftTerm(7), MemberId(1))));
-        // A batch that is damaged is lost from there to its end.
+        // A damaged batch is lost from the damage to its end.
         wal.write((0..7).map(entry).collect()).unwrap();
         wal.write((7..9).map(entry).chain([vote]).collect()).unwrap();
         drop(wal);
         fs
     }
 
-    fn operate(fs: &Forgetful) -> io::Result<()> {
-        begin_anew_on(Arc::new(fs.clone()), Path::new(FOLDER), SnapshotMeta::default(), &ANEW)
+    fn force(fs: &Forgetful) -> io::Result<()> {
+        rewrite_wal(Arc::new(fs.clone()), Path::new(FOLDER), SnapshotMeta::default(), &ANEW)
     }
 
-    /// Everything that a start would see.
-    fn told(fs: &Forgetful) -> String {
+    /// Returns everything that a restart would read.
+    fn dump(fs: &Forgetful) -> String {
         let log = Look::on(fs, Path::new(FOLDER)).unwrap();
         assert!(log.damage.is_none(), "{:?}", log.damage);
         format!("{:?} {:?}", log.recovered, log.read(0..100, usize::MAX).unwrap())
@@ -156,7 +157,7 @@ mod tests {
     #[test]
     fn the_tail_stays_and_one_voter_has_committed_it() {
         let fs = disk();
-        operate(&fs).unwrap();
+        force(&fs).unwrap();
         let log = Look::on(&fs, Path::new(FOLDER)).unwrap();
         assert_eq!(log.terms(), [(1, 0), (3, 4), (8, 9)]);
         assert_eq!(log.recovered.last, Some(10));
@@ -170,14 +171,14 @@ mod tests {
     }
 
     /// As [`begin_anew`], on this disk.
-    fn mend_and_operate(fs: &Forgetful, checkpoint: &SnapshotMeta, last: u64) -> io::Result<()> {
+    fn repair_and_force(fs: &Forgetful, checkpoint: &SnapshotMeta, last: u64) -> io::Result<()> {
         let disk: Arc<dyn Fs> = Arc::new(fs.clone());
         let anew = Anew { last: LogId { term: Term(3), index: LogIndex(last) }, ..ANEW };
-        salvage::mend(&disk, Path::new(FOLDER), Some(checkpoint), anew.last)?;
-        begin_anew_on(disk, Path::new(FOLDER), checkpoint.clone(), &anew)
+        salvage::repair(&disk, Path::new(FOLDER), Some(checkpoint), anew.last)?;
+        rewrite_wal(disk, Path::new(FOLDER), checkpoint.clone(), &anew)
     }
 
-    /// The seventh entry cannot be read any more, and later batches say that it was durable.
+    /// The seventh entry is unreadable, and later batches show that it was durable.
     fn damaged_disk() -> Forgetful {
         let fs = disk();
         let (wal, _) = Wal::open_on(Arc::new(fs.clone()), Path::new(FOLDER), Options::default()).unwrap();
@@ -186,14 +187,14 @@ mod tests {
         let segment = Path::new(FOLDER).join("0000000000000001.log");
         let mut bytes = vec![0; 4096];
         fs.open(&segment).unwrap().read_at(&mut bytes, 0).unwrap();
-        // The index of the entry stands behind the head of its record.
+        // The entry's index follows the record header.
         let entry = [6_u64.to_le_bytes(), 3_u64.to_le_bytes()].concat();
         let at = bytes.windows(16).position(|window| window == entry).unwrap();
         fs.flip(&segment, at);
         fs
     }
 
-    /// One that ends with the entry of this term and index.
+    /// Returns a checkpoint that ends at this term and index.
     fn checkpoint_at(term: u64, index: u64) -> SnapshotMeta {
         let members = StoredMembership::new(Some(codec::position(1, 0)), three());
         SnapshotMeta { last_log_id: Some(codec::position(term, index)), last_membership: members }
@@ -201,45 +202,45 @@ mod tests {
 
     #[test]
     fn a_damaged_log_begins_anew_with_what_can_be_read_of_it_however_often_power_is_lost() {
-        let refused = mend_and_operate(&damaged_disk(), &SnapshotMeta::default(), 9).unwrap_err();
+        let refused = repair_and_force(&damaged_disk(), &SnapshotMeta::default(), 9).unwrap_err();
         assert!(refused.to_string().contains("up to entry 3.6 only, not to 3.9"), "{refused}");
-        let terms = mended_through_every_crash(&SnapshotMeta::default(), 6);
+        let terms = repair_through_every_crash(&SnapshotMeta::default(), 6);
         assert_eq!(terms, [(1, 0), (3, 4), (8, 6)]);
     }
 
     #[test]
     fn damage_that_a_checkpoint_covers_costs_nothing_however_often_power_is_lost() {
-        assert_eq!(mended_through_every_crash(&checkpoint_at(3, 6), 9), [(3, 7), (8, 9)]);
+        assert_eq!(repair_through_every_crash(&checkpoint_at(3, 6), 9), [(3, 7), (8, 9)]);
     }
 
-    /// The terms of the log that it ends with, wherever power is lost before it is done again.
-    fn mended_through_every_crash(checkpoint: &SnapshotMeta, last: u64) -> Vec<(u64, u64)> {
+    /// Returns the terms of the final log, which must not depend on when the power is cut.
+    fn repair_through_every_crash(checkpoint: &SnapshotMeta, last: u64) -> Vec<(u64, u64)> {
         assert!(Look::on(&damaged_disk(), Path::new(FOLDER)).unwrap().damage.is_some());
-        let mend = |fs: &Forgetful| mend_and_operate(fs, checkpoint, last);
-        let (mended, crashes) = through_every_crash(damaged_disk, 10, mend);
+        let repair = |fs: &Forgetful| repair_and_force(fs, checkpoint, last);
+        let (repaired, crashes) = through_every_crash(damaged_disk, 10, repair);
         assert!(crashes > 200, "only {crashes} crashes were tried");
-        Look::on(&mended, Path::new(FOLDER)).unwrap().terms()
+        Look::on(&repaired, Path::new(FOLDER)).unwrap().terms()
     }
 
-    /// Power is lost after each operation on the disk in turn, and every page that was not synced may be lost, by so
-    /// many tosses of the coins. Done again, it ends as on the disk that is returned, where power was never lost.
+    /// Cuts the power after each disk operation in turn, with `seeds` random choices of the unsynced pages to lose. A
+    /// second attempt must then give the same result as the returned disk, which never lost power.
     fn through_every_crash(
         disk: impl Fn() -> Forgetful,
         seeds: u64,
-        operate: impl Fn(&Forgetful) -> io::Result<()>,
+        force: impl Fn(&Forgetful) -> io::Result<()>,
     ) -> (Forgetful, usize) {
         let whole = disk();
-        operate(&whole).unwrap();
-        let right = told(&whole);
+        force(&whole).unwrap();
+        let expected = dump(&whole);
         let mut crashes = 0;
         for operations in 0.. {
             let fs = disk();
             fs.lose_power_after(operations);
-            let done = operate(&fs).is_ok();
+            let done = force(&fs).is_ok();
             for seed in 0..seeds {
                 let after = fs.crash(&mut StdRng::seed_from_u64(seed));
-                operate(&after).unwrap();
-                assert_eq!(told(&after), right, "power lost after {operations} operations, seed {seed}");
+                force(&after).unwrap();
+                assert_eq!(dump(&after), expected, "power lost after {operations} operations, seed {seed}");
                 crashes += 1;
             }
             if done && !fs.has_lost_power() {
@@ -253,10 +254,10 @@ mod tests {
     fn a_member_that_the_log_does_not_know_cannot_begin_anew() {
         let anew = Anew { me: MemberId(9), ..ANEW };
         let fs = Arc::new(disk());
-        let before = told(&fs);
-        let refused = begin_anew_on(fs.clone(), Path::new(FOLDER), SnapshotMeta::default(), &anew);
+        let before = dump(&fs);
+        let refused = rewrite_wal(fs.clone(), Path::new(FOLDER), SnapshotMeta::default(), &anew);
         assert!(refused.unwrap_err().to_string().contains("member 9 does not belong"));
-        assert_eq!(told(&fs), before);
+        assert_eq!(dump(&fs), before);
     }
 
     #[test]
@@ -265,7 +266,7 @@ mod tests {
         let checkpoint = checkpoint_at(6, 19);
         let anew = Anew { last: LogId { term: Term(6), index: LogIndex(20) }, ..ANEW };
         for _ in 0..2 {
-            begin_anew_on(Arc::new(fs.clone()), Path::new(FOLDER), checkpoint.clone(), &anew).unwrap();
+            rewrite_wal(Arc::new(fs.clone()), Path::new(FOLDER), checkpoint.clone(), &anew).unwrap();
             let log = Look::on(&fs, Path::new(FOLDER)).unwrap();
             assert!(log.damage.is_none());
             assert_eq!(log.terms(), [(8, 20)]);
@@ -275,7 +276,7 @@ mod tests {
 
     #[test]
     fn a_crash_at_any_step_ends_the_same_once_it_is_done_again() {
-        let (_, crashes) = through_every_crash(disk, 20, operate);
+        let (_, crashes) = through_every_crash(disk, 20, force);
         assert!(crashes > 100, "only {crashes} crashes were tried");
     }
 }

@@ -1,4 +1,4 @@
-//! Where a member's log stands: of one that runs, and of a disk that nobody runs on.
+//! Reports how far a member's log reaches, for a running member or a stopped one. Nothing here writes to the disk.
 
 use std::io;
 use std::path::Path;
@@ -6,31 +6,35 @@ use std::path::Path;
 use bytes::Bytes;
 use kvorum_core::recovery::{self, CHECKSUM_OK, Config, Position};
 use kvorum_core::types::{LogIndex, MemberId, Term};
+use kvorum_state::apply::State;
 use kvorum_state::engine;
 use kvorum_storage::Checkpoints;
-use kvorum_storage::wal::{self, Look};
+use kvorum_storage::wal::{self, Look, Wal};
 use openraft::async_runtime::watch::WatchReceiver;
 
+use super::salvage::{self, Salvage};
 use crate::codec;
-use crate::log::checkpoint;
-use crate::recovery::salvage;
-use crate::recovery::salvage::Left;
-use crate::shared::Shared;
+use crate::log::{Raft, checkpoint};
+use crate::node::status::Status;
 use crate::types::{LogId, Membership, Payload, SnapshotMeta, StoredMembership, client_index};
 
-/// Entries are looked through from the end in pieces of so many.
-const PIECE: u64 = 1024;
+/// The log is scanned backwards in batches of this many entries.
+const SCAN_ENTRIES: u64 = 1024;
 
-/// Log and checkpoint were read whole when the member started, or it would not run.
-pub(crate) fn of_running(shared: &Shared) -> Position {
-    let Ok(raft) = shared.raft() else { return Position::default() };
-    let status = shared.status().now(shared);
+/// The checksum is reported as valid, because the log and the checkpoint were verified at startup.
+pub(crate) fn of_running(
+    raft: &Raft,
+    status: Status,
+    state: &State,
+    wal: &Wal,
+    applied_membership: &StoredMembership,
+) -> Position {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched().clone();
-    let applied = shared.state.applied();
-    let terms = terms(shared.wal.terms());
-    // Whatever the log itself does not hold any more lies in a checkpoint.
-    let last_term = terms.last().map_or(term(metrics.snapshot), |began| began.term.0);
+    let applied = state.applied();
+    let terms = terms(wal.terms());
+    // Entries that have been purged from the log are in a checkpoint.
+    let last_term = terms.last().map_or(term(metrics.snapshot), |first| first.term.0);
     let committed =
         metrics.cluster_committed.filter(|committed| client_index(Some(*committed)) > applied.0.0);
     let committed = committed.map_or((applied.0.0, applied.1.0), |id| (id.index + 1, id.leader_id.term.0));
@@ -46,52 +50,53 @@ pub(crate) fn of_running(shared: &Shared) -> Position {
         checkpoint: client_index(metrics.snapshot),
         terms,
         config: config(&metrics.membership_config),
-        applied_config: config(&shared.memberships.borrow()),
+        applied_config: config(applied_membership),
         checksum: CHECKSUM_OK.to_owned(),
         ..Position::default()
     }
 }
 
-/// Reads where the disk stands, without changing anything on it. What cannot be read is said in the checksum's
-/// verdict; the position is then that of what a cluster could begin anew from, or else of the log's part before that.
+/// Reads the position of a stopped member. The checksum field lists any damage. The position is then that of the data
+/// from which a new cluster could be forced, or else of the log before the damage.
 pub fn inspect(wal: &Path, snap: &Path) -> Position {
     let mut problems = Vec::new();
-    let mut disk = Disk::default();
+    let mut stored = StoredLog::default();
     let checkpoints = Checkpoints::read_only(snap);
     let verified = |file| engine::verify(&checkpoints, &file).and_then(|()| checkpoint::meta(&file));
     match checkpoints.latest().and_then(|file| file.map(verified).transpose()) {
-        Ok(checkpoint) => disk = Disk::with(checkpoint),
+        Ok(checkpoint) => stored = StoredLog::after(checkpoint),
         Err(error) => problems.push(error.to_string()),
     }
     match Look::at(wal) {
         Ok(log) => {
             problems.extend(log.damage.as_ref().map(wal::Error::to_string));
-            if problems.is_empty() && salvage::has_gap(&log.recovered, disk.end_of_checkpoint()) {
+            if problems.is_empty() && salvage::has_gap(&log.recovered, stored.end_of_checkpoint()) {
                 problems.push(format!("{} in {}", salvage::NO_CHECKPOINT, wal.display()));
             }
-            if let Err(error) = disk.read(&log) {
+            if let Err(error) = stored.load(&log) {
                 problems.push(format!("log in {}: {error}", wal.display()));
             }
         }
         Err(error) => problems.push(error.to_string()),
     }
     if problems.is_empty() {
-        return Position { checksum: CHECKSUM_OK.to_owned(), ..disk.position() };
+        return Position { checksum: CHECKSUM_OK.to_owned(), ..stored.position() };
     }
-    let left = Left::at(wal, snap).and_then(|left| left.map(|left| left.disk()).transpose());
-    let salvageable = matches!(left, Ok(Some(_)));
-    match left {
-        Ok(Some(left)) => disk = left,
+    let salvaged = Salvage::find(wal, snap)
+        .and_then(|salvaged| salvaged.map(|salvaged| salvaged.stored_log()).transpose());
+    let salvageable = matches!(salvaged, Ok(Some(_)));
+    match salvaged {
+        Ok(Some(salvaged)) => stored = salvaged,
         Ok(None) => problems.push(salvage::NOTHING_LEFT.to_owned()),
         Err(error) => problems.push(error.to_string()),
     }
     problems.dedup();
-    Position { checksum: problems.join("; "), salvageable, ..disk.position() }
+    Position { checksum: problems.join("; "), salvageable, ..stored.position() }
 }
 
-/// What was read of a disk.
+/// A summary of the checkpoint and the log in a data directory.
 #[derive(Default)]
-pub(crate) struct Disk {
+pub(crate) struct StoredLog {
     checkpoint: Option<(Option<LogId>, StoredMembership)>,
     vote_term: u64,
     committed: Option<LogId>,
@@ -99,21 +104,21 @@ pub(crate) struct Disk {
     terms: Vec<recovery::LogId>,
     /// The last membership in the log.
     membership: Option<StoredMembership>,
-    /// The last one in the log that is known to be committed.
+    /// The last membership in the log that is known to be committed.
     committed_membership: Option<StoredMembership>,
 }
 
-impl Disk {
-    pub(crate) fn with(checkpoint: Option<SnapshotMeta>) -> Disk {
+impl StoredLog {
+    pub(crate) fn after(checkpoint: Option<SnapshotMeta>) -> StoredLog {
         let checkpoint = checkpoint.map(|meta| (meta.last_log_id, meta.last_membership));
-        Disk { checkpoint, ..Disk::default() }
+        StoredLog { checkpoint, ..StoredLog::default() }
     }
 
     fn end_of_checkpoint(&self) -> Option<LogId> {
         self.checkpoint.as_ref().and_then(|(last, _)| *last)
     }
 
-    pub(crate) fn read(&mut self, log: &Look) -> io::Result<()> {
+    pub(crate) fn load(&mut self, log: &Look) -> io::Result<()> {
         let position = |bytes: &Bytes| codec::get_position(&mut bytes.clone());
         let recovered = &log.recovered;
         self.terms = terms(log.terms());
@@ -132,7 +137,7 @@ impl Disk {
     pub(crate) fn position(self) -> Position {
         let (checkpoint, from_checkpoint) = self.checkpoint.unwrap_or_default();
         let last = self.last.max(checkpoint);
-        // Of a damaged log the end may be missing that was committed.
+        // A damaged log may have lost committed entries at its end.
         let committed = self.committed.min(last).max(checkpoint);
         let newest =
             |from_log: Option<StoredMembership>| config(&from_log.unwrap_or(from_checkpoint.clone()));
@@ -142,7 +147,7 @@ impl Disk {
             last_index: client_index(last),
             committed_term: term(committed),
             committed: client_index(committed),
-            // A start applies all that is known to be committed before anything else.
+            // At startup, everything that is known to be committed is applied first.
             applied_term: term(committed),
             applied: client_index(committed),
             checkpoint: client_index(checkpoint),
@@ -154,12 +159,12 @@ impl Disk {
     }
 }
 
-/// The last membership among the entries of a log below index `end`.
+/// Returns the last membership entry before index `end`.
 pub(crate) fn last_membership(log: &Look, end: u64) -> io::Result<Option<StoredMembership>> {
     let (Some(first), Some(last)) = (log.recovered.first, log.recovered.last) else { return Ok(None) };
     let mut end = end.min(last + 1);
     while end > first {
-        let start = end.saturating_sub(PIECE).max(first);
+        let start = end.saturating_sub(SCAN_ENTRIES).max(first);
         for read in log.read(start..end, usize::MAX)?.into_iter().rev() {
             let position = codec::position(read.term, read.index);
             if codec::is_membership(&read.payload)

@@ -47,7 +47,9 @@ pub fn create_imported_log(directory: &Path) -> io::Result<()> {
     let last = imported_position();
     let is_purged_elsewhere = recovered.purged.is_some_and(|(through, _)| through != last.index);
     if recovered.vote.is_some() || is_purged_elsewhere {
-        return Err(codec::bad("contains the WAL of another member; use an empty --wal-dir".to_owned()));
+        return Err(codec::invalid_data(
+            "contains the WAL of another member; use an empty --wal-dir".to_owned(),
+        ));
     }
     let position = codec::position_bytes(&last);
     wal.write(vec![

@@ -1,6 +1,5 @@
-//! What is left of a damaged disk to begin a cluster anew from: the newest checkpoint that is whole, or the first
-//! entry, and the part of the log that goes on from it without a gap. Damage in a part of the log that a checkpoint
-//! holds as well costs nothing.
+//! Finds the usable part of a damaged data directory: the newest intact checkpoint, or else the first entry, and the
+//! log that follows it without a gap. Damage to entries that the checkpoint covers loses nothing.
 
 use std::io;
 use std::path::Path;
@@ -12,51 +11,54 @@ use kvorum_storage::Checkpoints;
 use kvorum_storage::fs::{self, Fs};
 use kvorum_storage::wal::{Look, Record, Recovered, Wal};
 
-use crate::codec;
-use crate::codec::bad;
+use super::position::StoredLog;
+use crate::codec::{self, invalid_data};
 use crate::log::checkpoint;
-use crate::recovery::position::Disk;
-use crate::types;
-use crate::types::{LogId, SnapshotMeta};
+use crate::types::{self, LogId, SnapshotMeta};
 
-/// Entries are written anew in pieces of about this size.
-const PIECE_BYTES: usize = 1 << 20;
+/// Entries are rewritten in batches of about this size.
+const BATCH_BYTES: usize = 1 << 20;
 
-pub(crate) struct Left {
+pub(crate) struct Salvage {
     checkpoint: Option<SnapshotMeta>,
-    /// Holds no entry where none goes on from the checkpoint.
+    /// Has no entries if none follow the checkpoint.
     log: Look,
 }
 
-impl Left {
-    /// As [`Left::on`], with the newest checkpoint that is whole.
-    pub(crate) fn at(wal: &Path, snap: &Path) -> io::Result<Option<Left>> {
+impl Salvage {
+    /// Like [`Salvage::find_on`], with the newest intact checkpoint.
+    pub(crate) fn find(wal: &Path, snap: &Path) -> io::Result<Option<Salvage>> {
         let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
-        Left::on(&fs::Disk::default(), wal, file.as_ref().map(checkpoint::meta).transpose()?)
+        Salvage::find_on(&fs::Disk::default(), wal, file.as_ref().map(checkpoint::meta).transpose()?)
     }
 
-    /// Reads it; nothing on the disk changes. `None` when nothing goes on from a checkpoint or from the first entry.
-    pub(crate) fn on(fs: &dyn Fs, wal: &Path, checkpoint: Option<SnapshotMeta>) -> io::Result<Option<Left>> {
-        let held = checkpoint.as_ref().and_then(|checkpoint| checkpoint.last_log_id);
+    /// Returns `None` if no part of the log continues from the checkpoint or starts at the first entry. Changes
+    /// nothing.
+    pub(crate) fn find_on(
+        fs: &dyn Fs,
+        wal: &Path,
+        checkpoint: Option<SnapshotMeta>,
+    ) -> io::Result<Option<Salvage>> {
+        let base = checkpoint.as_ref().and_then(|checkpoint| checkpoint.last_log_id);
         let pieces = Look::pieces(fs, wal)?;
-        let longest = pieces.into_iter().filter(|piece| goes_on_from(piece, held)).max_by_key(last);
-        Ok(longest.map(|log| Left { checkpoint, log }))
+        let longest = pieces.into_iter().filter(|piece| continues_from(piece, base)).max_by_key(last);
+        Ok(longest.map(|log| Salvage { checkpoint, log }))
     }
 
-    pub(crate) fn disk(&self) -> io::Result<Disk> {
-        let mut disk = Disk::with(self.checkpoint.clone());
-        disk.read(&self.log)?;
-        Ok(disk)
+    pub(crate) fn stored_log(&self) -> io::Result<StoredLog> {
+        let mut stored = StoredLog::after(self.checkpoint.clone());
+        stored.load(&self.log)?;
+        Ok(stored)
     }
 
-    /// A log of its own: where the checkpoint stands, and what comes after it.
+    /// Returns the records of a new WAL: the checkpoint's position, and the entries after it.
     fn records(&self) -> impl Iterator<Item = io::Result<Vec<Record>>> {
-        let held = self.checkpoint.as_ref().and_then(|checkpoint| checkpoint.last_log_id);
+        let base = self.checkpoint.as_ref().and_then(|checkpoint| checkpoint.last_log_id);
         let purged =
-            held.map(|held| Record::Purged { through: held.index, position: codec::position_bytes(&held) });
-        let mut next = next(held);
+            base.map(|base| Record::Purged { through: base.index, position: codec::position_bytes(&base) });
+        let mut next = next(base);
         let entries = std::iter::from_fn(move || {
-            let read = self.log.read(next..u64::MAX, PIECE_BYTES);
+            let read = self.log.read(next..u64::MAX, BATCH_BYTES);
             let read = read.map(|entries| entries.into_iter().map(Record::Entry).collect::<Vec<_>>());
             next += read.as_ref().map_or(0, Vec::len) as u64;
             Some(read).filter(|read| !matches!(read, Ok(entries) if entries.is_empty()))
@@ -65,62 +67,65 @@ impl Left {
     }
 }
 
-/// Makes a whole log of what can be read where the log is damaged, or begins behind the checkpoint. Doing it again
-/// after a crash ends the same.
+/// Rewrites the WAL from its readable part if it is damaged or has a gap after the checkpoint. Repeating this after a
+/// crash gives the same result.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] when what can be read does not reach the entry `last`; nothing has changed then.
-pub(crate) fn mend(
+/// [`io::ErrorKind::InvalidData`] if the readable part does not reach the entry `last`. Nothing has changed in that
+/// case.
+pub(crate) fn repair(
     fs: &Arc<dyn Fs>,
     wal: &Path,
     checkpoint: Option<&SnapshotMeta>,
     last: recovery::LogId,
 ) -> io::Result<()> {
     let log = Look::on(&**fs, wal)?;
-    let held = checkpoint.and_then(|checkpoint| checkpoint.last_log_id);
-    let is_whole = log.damage.is_none() && !has_gap(&log.recovered, held);
+    let base = checkpoint.and_then(|checkpoint| checkpoint.last_log_id);
+    let is_intact = log.damage.is_none() && !has_gap(&log.recovered, base);
     let damage = log.damage.as_ref().map(|damage| format!("{damage}; ")).unwrap_or_default();
     let checkpoint = checkpoint.cloned();
-    let left = match is_whole {
-        true => Some(Left { checkpoint, log }),
-        false => Left::on(&**fs, wal, checkpoint)?,
+    let salvage = match is_intact {
+        true => Some(Salvage { checkpoint, log }),
+        false => Salvage::find_on(&**fs, wal, checkpoint)?,
     };
-    let left = left.ok_or_else(|| bad(format!("{damage}{NOTHING_LEFT}")))?;
-    let reached = left.disk()?.position();
+    let salvage = salvage.ok_or_else(|| invalid_data(format!("{damage}{NOTHING_LEFT}")))?;
+    let reached = salvage.stored_log()?.position();
     if !reached.holds(last) {
         let end = reached.last();
-        return Err(bad(format!("{damage}the log can be read up to entry {end} only, not to {last}")));
+        return Err(invalid_data(format!(
+            "{damage}the log can be read up to entry {end} only, not to {last}"
+        )));
     }
-    if is_whole { Ok(()) } else { Wal::replace(Arc::clone(fs), wal, left.records()) }
+    if is_intact { Ok(()) } else { Wal::replace(Arc::clone(fs), wal, salvage.records()) }
 }
 
-/// Said of a damaged disk that nothing can begin from.
+/// The error for a damaged data directory that has no usable part.
 pub(crate) const NOTHING_LEFT: &str =
     "the readable part of the WAL starts neither at an intact checkpoint nor at the first entry";
 
-/// Said of a log that [`has_gap`].
+/// The error for a log that [`has_gap`].
 pub(crate) const NO_CHECKPOINT: &str = "the checkpoint that precedes the WAL is missing";
 
-/// Whether entries are missing between the checkpoint and the log, which a log alone cannot tell.
+/// Returns whether entries are missing between the checkpoint and the log. The log alone cannot show that.
 pub(crate) fn has_gap(log: &Recovered, checkpoint: Option<LogId>) -> bool {
     log.purged.as_ref().is_some_and(|(through, _)| *through >= next(checkpoint))
 }
 
-/// Index of the entry behind this one.
-fn next(held: Option<LogId>) -> u64 {
-    types::client_index(held)
+/// Returns the index of the entry after `base`.
+fn next(base: Option<LogId>) -> u64 {
+    types::client_index(base)
 }
 
-/// Whether log and checkpoint together have no gap. A log that has another entry where the checkpoint ends is none
-/// that led there.
-fn goes_on_from(log: &Look, held: Option<LogId>) -> bool {
-    let Some((first, last)) = log.recovered.first.zip(log.recovered.last) else { return held.is_some() };
+/// Returns whether the log continues the checkpoint without a gap. A log with a different entry at the checkpoint's
+/// index belongs to another history.
+fn continues_from(log: &Look, base: Option<LogId>) -> bool {
+    let Some((first, last)) = log.recovered.first.zip(log.recovered.last) else { return base.is_some() };
     let terms = log.terms();
-    let is_same = |held: LogId| {
-        let term = terms.iter().rev().find(|(_, index)| *index <= held.index).map(|(term, _)| *term);
-        term.is_none_or(|term| term == held.leader_id.term.0)
+    let is_same = |base: LogId| {
+        let term = terms.iter().rev().find(|(_, index)| *index <= base.index).map(|(term, _)| *term);
+        term.is_none_or(|term| term == base.leader_id.term.0)
     };
-    first <= next(held) && next(held) <= last + 1 && held.is_none_or(is_same)
+    first <= next(base) && next(base) <= last + 1 && base.is_none_or(is_same)
 }
 
 fn last(log: &Look) -> Option<(u64, u64)> {

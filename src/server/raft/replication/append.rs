@@ -1,4 +1,5 @@
-//! The append link: a leader's entries to one follower, several frames under way, answers in order.
+//! The append link, which pipelines the leader's entries to one follower. Responses arrive in the order of the
+//! requests.
 
 use std::io;
 use std::pin::Pin;
@@ -8,29 +9,39 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
-use openraft::errors::RPCError;
+use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use crate::replication::commit_notice::{Cadence, HOLD};
-use crate::replication::lag::Lag;
-use crate::replication::network::{network_error, rpc_error};
-use crate::shared::Shared;
-use crate::transport::dial::{Connection, dial};
+use super::commit_notice::{Cadence, HOLD};
+use super::lag::{Lag, LagPolicy};
+use crate::log::sync_gate::SyncGate;
+use crate::node::leader_commit::LeaderCommit;
+use crate::timing::Timing;
+use crate::transport::dial::{Connection, Dialer};
 use crate::transport::message::{Link, Reply, Request};
 use crate::transport::peer::Peer;
 use crate::types::TypeConfig;
 
-/// Appends under way at once, each of about 1 MiB at most. Deeper pipelines only make batches
-/// smaller: what does not fit waits in the log and goes out together.
+/// The maximum number of appends in flight, each of at most about 1 MiB. A deeper pipeline would only make batches
+/// smaller, because entries that have to wait are sent together.
 const WINDOW: usize = 4;
 
-type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
-/// One peer's append link. It is dialled when there is something to send and the peer can be reached
-/// at all, and stays for the next session unless an answer is owed on it.
-pub(crate) struct Append {
-    shared: Arc<Shared>,
+/// What all append links have in common.
+pub(crate) struct AppendContext {
+    pub timing: Timing,
+    pub dialer: Arc<Dialer>,
+    pub leader_commit: LeaderCommit,
+    pub sync_gate: SyncGate,
+    pub lag_policy: LagPolicy,
+}
+
+/// One peer's append link. It is dialed when there is something to send and the peer is reachable. The next session
+/// reuses the connection unless a response is outstanding.
+pub(crate) struct AppendLink {
+    context: Arc<AppendContext>,
     peer: Arc<Peer>,
     idle: Option<Connection>,
     cadence: Cadence,
@@ -40,115 +51,115 @@ pub(crate) struct Append {
     response_timeout: Duration,
 }
 
-/// A stream of appends under way.
+/// One of openraft's streams of appends.
 struct Session<'a, S> {
-    home: &'a mut Append,
-    /// None until there is something to send.
+    link: &'a mut AppendLink,
+    /// `None` until there is something to send.
     connection: Option<Connection>,
     requests: S,
-    /// No request comes any more.
-    ended: bool,
-    /// No answer comes any more.
-    over: bool,
-    under_way: usize,
-    held: Option<Held>,
-    alarm: Alarm,
+    /// The stream of requests has ended.
+    has_all_requests: bool,
+    /// No more responses will be returned.
+    is_finished: bool,
+    in_flight: usize,
+    held: Option<HeldNotice>,
+    hold_timer: HoldTimer,
     out: BytesMut,
 }
 
-/// A notice of what is committed that waits for entries to ride with.
-struct Held {
+/// A commit notice that waits for the next entries.
+struct HeldNotice {
     request: AppendEntriesRequest<TypeConfig>,
     until: Instant,
 }
 
-/// Rings when a notice may have been held for too long. It is not set anew for each, for setting a
-/// timer wakes the thread that sets it.
-struct Alarm {
+/// Fires when a notice may have been held for too long. It is not reset for each notice, because setting a timer wakes
+/// the thread that sets it.
+struct HoldTimer {
     sleep: Pin<Box<Sleep>>,
     is_set: bool,
 }
 
-impl Append {
-    pub(crate) fn new(shared: Arc<Shared>, peer: Arc<Peer>) -> Self {
-        let response_timeout = shared.timing.link_timeout();
-        Self { shared, peer, idle: None, cadence: Cadence::default(), lag: Lag::default(), response_timeout }
+impl AppendLink {
+    pub(crate) fn new(context: Arc<AppendContext>, peer: Arc<Peer>) -> Self {
+        let response_timeout = context.timing.link_timeout();
+        Self { context, peer, idle: None, cadence: Cadence::default(), lag: Lag::default(), response_timeout }
     }
 
-    pub(crate) fn stream<S>(&mut self, requests: S) -> BoxStream<'_, Answer>
+    pub(crate) fn stream<S>(&mut self, requests: S) -> BoxStream<'_, AppendResult>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let session = Session {
             connection: self.idle.take(),
-            home: self,
+            link: self,
             requests,
-            ended: false,
-            over: false,
-            under_way: 0,
+            has_all_requests: false,
+            is_finished: false,
+            in_flight: 0,
             held: None,
-            alarm: Alarm { sleep: Box::pin(sleep(Duration::ZERO)), is_set: false },
+            hold_timer: HoldTimer { sleep: Box::pin(sleep(Duration::ZERO)), is_set: false },
             out: BytesMut::new(),
         };
         stream::unfold(session, |mut session| async move {
-            let answer = session.next().await?;
-            Some((answer, session))
+            let response = session.next().await?;
+            Some((response, session))
         })
         .boxed()
     }
 
     /// openraft does not purge entries that are in flight, so a full WAL cannot wait long for a follower.
     fn is_overdue(&self, waited: Duration) -> bool {
-        waited >= self.response_timeout || self.shared.retention.is_full()
+        waited >= self.response_timeout || self.context.lag_policy.wal_pressure.is_full()
     }
 
-    /// Dials once the control link is up, which redials by itself. Not for ever: openraft keeps the
-    /// entries that are on their way.
+    /// Dials once the control link, which redials on its own, is up. The wait is limited, because openraft cannot purge
+    /// the entries that are in flight.
     async fn dial(&self) -> io::Result<Connection> {
-        let up = timeout(self.shared.timing.election, self.peer.control.until(true)).await;
+        let up = timeout(self.context.timing.election, self.peer.control.until(true)).await;
         up.map_err(|_| io::Error::from(io::ErrorKind::NotConnected))?;
-        dial(&self.shared, &self.peer, Link::Append).await
+        self.context.dialer.dial(&self.peer, Link::Append).await
     }
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> {
-    /// The next answer; none when all are in and no request comes any more, or after an error.
-    async fn next(&mut self) -> Option<Answer> {
-        if self.over {
+    /// Returns the next response, or `None` after the last one or after an error.
+    async fn next(&mut self) -> Option<AppendResult> {
+        if self.is_finished {
             return None;
         }
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => match self.begin().await {
-                Ok(begun) => begun?,
+            None => match self.connect().await {
+                Ok(connection) => connection?,
                 Err(error) => {
-                    self.over = true;
-                    return Some(Err(rpc_error(&error)));
+                    self.is_finished = true;
+                    return Some(Err(unreachable_error(&error)));
                 }
             },
         };
-        let answer = self.exchange(&mut connection).await;
-        self.over = true;
-        match answer {
-            Ok(Some(answer)) => {
-                // A refusal ends the session, and whatever was sent behind it is refused too.
-                self.over = answer.is_err() && self.under_way > 0;
-                self.connection = Some(connection).filter(|_| !self.over);
-                Some(Ok(answer))
+        let response = self.exchange(&mut connection).await;
+        self.is_finished = true;
+        match response {
+            Ok(Some(response)) => {
+                // A rejection ends the session, because the follower also rejects the appends behind it.
+                self.is_finished = response.is_err() && self.in_flight > 0;
+                self.connection = Some(connection).filter(|_| !self.is_finished);
+                Some(Ok(response))
             }
             Ok(None) => {
-                self.home.idle = Some(connection);
+                self.link.idle = Some(connection);
                 None
             }
             Err(error) => Some(Err(network_error(&error))),
         }
     }
 
-    /// Dials and sends the first request; none when there is none. openraft's pauses after errors are
-    /// in its giving the request, so it is taken first.
-    async fn begin(&mut self) -> io::Result<Option<Connection>> {
+    /// Dials and sends the first request, or returns `None` if there is none. It takes the request before it dials,
+    /// because openraft implements its backoff by delaying that request.
+    async fn connect(&mut self) -> io::Result<Option<Connection>> {
         let Some(request) = self.requests.next().await else { return Ok(None) };
-        let mut connection = self.home.dial().await?;
+        let mut connection = self.link.dial().await?;
         self.send(&mut connection, request).await?;
         Ok(Some(connection))
     }
@@ -158,10 +169,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         connection: &mut Connection,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> io::Result<()> {
-        self.home.shared.led.tells(&request.vote, request.leader_commit);
+        self.link.context.leader_commit.record_sent(&request.vote, request.leader_commit);
         Request::Append(request).put(0, &mut self.out);
         connection.writer.send(&mut self.out).await?;
-        self.under_way += 1;
+        self.in_flight += 1;
         Ok(())
     }
 
@@ -169,49 +180,49 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         &mut self,
         connection: &mut Connection,
     ) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
-        let (check_interval, mut waited) = (self.home.shared.timing.link_timeout(), Duration::ZERO);
+        let (check_interval, mut waited) = (self.link.context.timing.link_timeout(), Duration::ZERO);
         loop {
-            if self.ended && self.under_way == 0 {
+            if self.has_all_requests && self.in_flight == 0 {
                 return Ok(None);
             }
-            let takes_more = !self.ended && self.under_way < WINDOW;
+            let has_capacity = !self.has_all_requests && self.in_flight < WINDOW;
             tokio::select! {
                 frame = timeout(check_interval, connection.reader.next()) => match frame {
                     Ok(frame) => {
                         let reply = Reply::get(frame?)?;
                         if waited.is_zero() && matches!(reply, Reply::Append(Ok(_))) {
-                            self.home.response_timeout = check_interval;
+                            self.link.response_timeout = check_interval;
                         }
-                        return self.answered(reply);
+                        return self.on_response(reply);
                     }
-                    Err(_) if self.under_way == 0 => {}
-                    Err(late) => {
+                    Err(_) if self.in_flight == 0 => {}
+                    Err(elapsed) => {
                         waited += check_interval;
-                        if self.home.is_overdue(waited) {
-                            self.home.response_timeout = self.home.shared.timing.store_timeout().min(2 * waited);
-                            return Err(late.into());
+                        if self.link.is_overdue(waited) {
+                            self.link.response_timeout = self.link.context.timing.store_timeout().min(2 * waited);
+                            return Err(elapsed.into());
                         }
                     }
                 },
-                request = self.requests.next(), if takes_more => match request {
+                request = self.requests.next(), if has_capacity => match request {
                     Some(request) => self.send_or_hold(connection, request).await?,
                     None => {
-                        self.ended = true;
+                        self.has_all_requests = true;
                         self.release(connection).await?;
                     }
                 },
-                () = self.home.peer.asked.notified(), if self.held.is_some() => {
+                () = self.link.peer.commit_wanted.notified(), if self.held.is_some() => {
                     self.release(connection).await?;
                 }
-                () = &mut self.alarm.sleep, if self.alarm.is_set => {
-                    self.alarm.is_set = false;
+                () = &mut self.hold_timer.sleep, if self.hold_timer.is_set => {
+                    self.hold_timer.is_set = false;
                     self.release_if_late(connection).await?;
                 }
             }
         }
     }
 
-    /// Entries go at once, and whatever notice is held goes with them: they tell the same or more.
+    /// Sends entries at once. They replace a held notice, because their commit index is at least as high.
     async fn send_or_hold(
         &mut self,
         connection: &mut Connection,
@@ -219,14 +230,14 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
     ) -> io::Result<()> {
         let now = Instant::now();
         if request.entries.is_empty() {
-            if self.home.cadence.notice(now) {
+            if self.link.cadence.on_notice(now) {
                 let until = self.held.take().map_or(now + HOLD, |held| held.until);
-                self.held = Some(Held { request, until });
-                self.alarm.set(until);
+                self.held = Some(HeldNotice { request, until });
+                self.hold_timer.set(until);
                 return Ok(());
             }
         } else {
-            self.home.cadence.entries(now);
+            self.link.cadence.on_entries(now);
             self.held = None;
         }
         self.send(connection, request).await
@@ -234,9 +245,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
 
     async fn release_if_late(&mut self, connection: &mut Connection) -> io::Result<()> {
         match &self.held {
-            Some(held) if Instant::now() < held.until => self.alarm.set(held.until),
+            Some(held) if Instant::now() < held.until => self.hold_timer.set(held.until),
             Some(_) => {
-                self.home.cadence.held_in_vain();
+                self.link.cadence.on_hold_expired();
                 self.release(connection).await?;
             }
             None => {}
@@ -251,14 +262,14 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         }
     }
 
-    fn answered(&mut self, reply: Reply) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
+    fn on_response(&mut self, reply: Reply) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
         match reply {
-            Reply::Append(result) if self.under_way > 0 => {
-                self.under_way -= 1;
+            Reply::Append(result) if self.in_flight > 0 => {
+                self.in_flight -= 1;
                 if let Ok(Some(last)) = &result {
-                    let Append { shared, lag, .. } = &mut *self.home;
-                    shared.flushed.there(last.index);
-                    if lag.is_hopeless(shared, last.index) {
+                    let AppendLink { context, lag, .. } = &mut *self.link;
+                    context.sync_gate.on_follower_ack(last.index);
+                    if lag.needs_snapshot(&context.lag_policy, last.index) {
                         return Err(io::Error::other(
                             "follower cannot keep up with writes; sending a snapshot",
                         ));
@@ -266,17 +277,29 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
                 }
                 Ok(Some(result))
             }
-            other => Err(crate::codec::bad(format!("expected an append response, received {other:?}"))),
+            other => {
+                Err(crate::codec::invalid_data(format!("expected an append response, received {other:?}")))
+            }
         }
     }
 }
 
-impl Alarm {
-    /// It rings at this time, or before.
+impl HoldTimer {
+    /// Makes the timer fire at `at` or earlier.
     fn set(&mut self, at: Instant) {
         if !self.is_set {
             self.sleep.as_mut().reset(at);
             self.is_set = true;
         }
     }
+}
+
+/// openraft backs off before it retries after this error.
+pub(super) fn unreachable_error(error: &io::Error) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::new(error))
+}
+
+/// openraft retries at once after this error.
+pub(super) fn network_error(error: &io::Error) -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::new(error))
 }

@@ -1,23 +1,22 @@
-//! When a notice of what is committed goes out alone, and when it waits for entries to ride with.
+//! Decides whether a commit notice (an append without entries) is sent at once or waits for the next entries.
 //!
-//! A client that puts again as soon as it is answered has its next entry here a fraction of a
-//! millisecond after the last was committed. A notice sent in between costs each follower and the
-//! leader a packet, an answer and two wake-ups, and tells nothing that the next entry would not.
-//! Where entries do not come so soon, notices go at once: a follower's watchers hear no later, but
-//! for the last of a run of puts.
+//! If a client sends its next put as soon as it has a response, that entry arrives a fraction of a millisecond after
+//! the commit. A notice in between would cost the leader and each follower a packet, a response and two wake-ups, for a
+//! commit index that the next append carries anyway. If entries do not follow that quickly, notices are sent at once.
+//! So only the last put of a burst reaches a follower's watchers later.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a notice waits at most. Behind it are a follower's watchers and serializable reads;
-/// a follower whose own clients wait has it at once.
+/// The longest delay of a notice, which a follower's watchers and serializable reads can see. A follower whose own
+/// clients are waiting gets the notice at once.
 pub(crate) const HOLD: Duration = Duration::from_millis(5);
 
 /// Entries that follow a notice within this are worth waiting for.
 const SOON: Duration = Duration::from_millis(1);
 
-/// How soon entries have followed a notice lately.
+/// Tracks whether entries have recently followed notices quickly.
 #[derive(Default)]
 pub(crate) struct Cadence {
     notice: Option<Instant>,
@@ -25,21 +24,21 @@ pub(crate) struct Cadence {
 }
 
 impl Cadence {
-    /// There is a notice: whether to hold it.
-    pub(crate) fn notice(&mut self, now: Instant) -> bool {
+    /// Returns whether to hold the notice.
+    pub(crate) fn on_notice(&mut self, now: Instant) -> bool {
         self.notice.get_or_insert(now);
         self.entries_follow
     }
 
-    /// There are entries; a notice that was held rides with them.
-    pub(crate) fn entries(&mut self, now: Instant) {
+    /// Entries are being sent, which replace any held notice.
+    pub(crate) fn on_entries(&mut self, now: Instant) {
         if let Some(notice) = self.notice.take() {
             self.entries_follow = now.duration_since(notice) < SOON;
         }
     }
 
-    /// A notice was held until it was late.
-    pub(crate) fn held_in_vain(&mut self) {
+    /// A notice was held for [`HOLD`], and no entries came.
+    pub(crate) fn on_hold_expired(&mut self) {
         self.entries_follow = false;
     }
 }
@@ -55,11 +54,11 @@ mod tests {
     #[test]
     fn notices_wait_while_entries_follow_soon() {
         let (start, mut cadence) = (Instant::now(), Cadence::default());
-        assert!(!cadence.notice(start), "nothing is known yet");
-        cadence.entries(after(start, 300));
-        assert!(cadence.notice(after(start, 700)));
-        cadence.entries(after(start, 900));
-        assert!(cadence.notice(after(start, 1300)));
+        assert!(!cadence.on_notice(start), "nothing is known yet");
+        cadence.on_entries(after(start, 300));
+        assert!(cadence.on_notice(after(start, 700)));
+        cadence.on_entries(after(start, 900));
+        assert!(cadence.on_notice(after(start, 1300)));
     }
 
     #[test]
@@ -67,30 +66,30 @@ mod tests {
         let (start, mut cadence) = (Instant::now(), Cadence::default());
         for round in 0..3 {
             let start = after(start, round * 10_000);
-            assert!(!cadence.notice(start));
-            cadence.entries(after(start, 5_000));
+            assert!(!cadence.on_notice(start));
+            cadence.on_entries(after(start, 5_000));
         }
     }
 
     #[test]
     fn a_notice_held_in_vain_is_the_last_one_held() {
         let (start, mut cadence) = (Instant::now(), Cadence::default());
-        cadence.notice(start);
-        cadence.entries(after(start, 300));
-        assert!(cadence.notice(after(start, 700)));
-        cadence.held_in_vain();
-        assert!(!cadence.notice(after(start, 2_000)));
-        // Much later entries come again; that says nothing of the next pause.
-        cadence.entries(after(start, 90_000));
-        assert!(!cadence.notice(after(start, 90_400)));
+        cadence.on_notice(start);
+        cadence.on_entries(after(start, 300));
+        assert!(cadence.on_notice(after(start, 700)));
+        cadence.on_hold_expired();
+        assert!(!cadence.on_notice(after(start, 2_000)));
+        // Entries that come much later do not predict the next pause.
+        cadence.on_entries(after(start, 90_000));
+        assert!(!cadence.on_notice(after(start, 90_400)));
     }
 
     #[test]
     fn two_notices_in_a_row_count_from_the_first() {
         let (start, mut cadence) = (Instant::now(), Cadence::default());
-        cadence.notice(start);
-        cadence.notice(after(start, 900));
-        cadence.entries(after(start, 1_200));
-        assert!(!cadence.notice(after(start, 1_500)));
+        cadence.on_notice(start);
+        cadence.on_notice(after(start, 900));
+        cadence.on_entries(after(start, 1_200));
+        assert!(!cadence.on_notice(after(start, 1_500)));
     }
 }

@@ -6,21 +6,22 @@
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 
-use crate::shared::Shared;
+use crate::log::Raft;
+use crate::node::exit::ExitSignals;
 use crate::types::{LogId, TypeConfig};
 
 /// Returns whether this member has diverged from its leader, given one more request from that leader.
-pub(crate) fn detect(shared: &Shared, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-    let committed = shared.raft.get().and_then(|raft| raft.data_metrics().borrow_watched().local_committed);
+pub(crate) fn detect(raft: &Raft, exit: &ExitSignals, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let committed = raft.data_metrics().borrow_watched().local_committed;
     let leader_log = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
     if let Some(conflict) = committed.and_then(|committed| find_conflict(committed, leader_log)) {
-        let _ = shared.diverged.set(format!(
+        let _ = exit.diverged.set(format!(
             "the leader's log conflicts with committed entry {} of this member, so a majority has lost \
              acknowledged writes; keep this data directory, which may hold their only copy",
             conflict.index + 1
         ));
     }
-    shared.diverged.initialized()
+    exit.diverged.initialized()
 }
 
 /// Returns the first of the leader's entries that cannot be in a log that ends with `committed`.

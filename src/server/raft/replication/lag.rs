@@ -1,48 +1,59 @@
-//! A follower that is slower than clients write. openraft keeps of the log whatever is on its way to a follower, and to this one
-//! more and more would be, until the disk is full.
+//! Detects a follower that is slower than the clients' writes. openraft never purges entries that are in flight, so
+//! such a follower would make the leader's log grow until the disk is full.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
-use crate::shared::Shared;
+use crate::resources::wal_pressure::WalPressure;
+use crate::types::MetricsReceiver;
 
-/// For so long it may lack what would have been dropped of the log otherwise: most catch up within seconds.
-const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 30 });
+/// How long a follower may need entries that would otherwise be purged. Most catch up within seconds.
+const GRACE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 30 });
 
+pub(crate) struct LagPolicy {
+    /// This many entries stay in the log before a checkpoint.
+    pub catchup_entries: u64,
+    pub wal_pressure: Arc<WalPressure>,
+    /// Set once openraft has started, because it needs the network first.
+    pub raft_metrics: OnceLock<MetricsReceiver>,
+}
+
+/// Tracks one follower.
 #[derive(Default)]
 pub(crate) struct Lag {
-    looked_at: Option<Instant>,
-    /// Since when it is watched, and how many entries it lacked then.
+    checked_at: Option<Instant>,
+    /// The start of the grace period, and the follower's lag in entries at that time.
     since: Option<(Instant, u64)>,
 }
 
 impl Lag {
-    /// Whether a follower that has come to `reached` is to get a checkpoint in place of the log, as in etcd whoever the log
-    /// does not reach back to. One that comes nearer gets there by itself, and would lose that with a checkpoint.
-    pub(crate) fn is_hopeless(&mut self, shared: &Shared, reached: u64) -> bool {
+    /// Returns whether to send a snapshot instead of more entries, as etcd does for a follower that is behind its log.
+    /// A follower whose lag is shrinking catches up on its own, and a snapshot would discard that progress.
+    pub(crate) fn needs_snapshot(&mut self, policy: &LagPolicy, matched: u64) -> bool {
         let now = Instant::now();
-        if self.looked_at.is_some_and(|at| now - at < PATIENCE / 10) {
+        if self.checked_at.is_some_and(|at| now - at < GRACE_PERIOD / 10) {
             return false;
         }
-        self.looked_at = Some(now);
-        let Some(metrics) = shared.raft.get().map(|raft| raft.metrics()) else { return false };
+        self.checked_at = Some(now);
+        let Some(metrics) = policy.raft_metrics.get() else { return false };
         let (last, checkpoint) = {
             let metrics = metrics.borrow_watched();
             (metrics.last_log_index.unwrap_or(0), metrics.snapshot.map_or(0, |last| last.index))
         };
-        if reached < checkpoint && shared.retention.is_full() {
+        if matched < checkpoint && policy.wal_pressure.is_full() {
             return true;
         }
-        if checkpoint <= reached.saturating_add(shared.catchup_entries) {
+        if checkpoint <= matched.saturating_add(policy.catchup_entries) {
             self.since = None;
             return false;
         }
-        let lacks = last.saturating_sub(reached);
-        let (since, lacked) = *self.since.get_or_insert((now, lacks));
-        let is_over = now - since >= PATIENCE;
+        let lag = last.saturating_sub(matched);
+        let (since, initial_lag) = *self.since.get_or_insert((now, lag));
+        let is_over = now - since >= GRACE_PERIOD;
         self.since.take_if(|_| is_over);
-        is_over && lacks >= lacked
+        is_over && lag >= initial_lag
     }
 }

@@ -1,5 +1,5 @@
-//! openraft's network on our links: appends on the append link, everything small on the control
-//! link, checkpoints on a connection each.
+//! openraft's network: entries use the append link, each snapshot its own connection, and everything else the control
+//! link.
 
 use std::io;
 use std::sync::Arc;
@@ -9,91 +9,105 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
+use kvorum_telemetry::metrics::Metrics;
 use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use crate::codec::bad;
-use crate::log::checkpoint::SnapshotData;
-use crate::replication::append::Append;
-use crate::replication::snapshot;
-use crate::shared::Shared;
+use super::append::{AppendContext, AppendLink, AppendResult, network_error, unreachable_error};
+use super::snapshot::SnapshotSender;
+use crate::codec::invalid_data;
+use crate::log::checkpoint::{Snapshot, SnapshotData};
+use crate::node::election_timer::ElectionTimer;
+use crate::node::leader_commit::LeaderCommit;
 use crate::transport::message::{Reply, Request};
 use crate::transport::peer::Peer;
-use crate::types::{Snapshot, TypeConfig, Vote};
+use crate::transport::peers::Peers;
+use crate::types::{TypeConfig, Vote};
 
-/// Pauses of openraft between attempts that failed although the peer could be reached.
+/// openraft's backoff between failed attempts.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
-/// Makes openraft's clients.
-pub(crate) struct Network(pub Arc<Shared>);
+/// What all of openraft's clients have in common.
+pub(crate) struct Network {
+    pub election_timeout: Duration,
+    pub peers: Arc<Peers>,
+    pub appends: Arc<AppendContext>,
+    pub snapshots: SnapshotSender,
+    pub leader_commit: LeaderCommit,
+    pub election_timer: ElectionTimer,
+    pub metrics: Metrics,
+}
 
 /// openraft's client for one peer and one purpose.
 pub(crate) struct Client {
-    shared: Arc<Shared>,
+    network: Arc<Network>,
     peer: Arc<Peer>,
-    appends: Appends,
+    appends: AppendRoute,
 }
 
-/// Which way appends go.
-enum Appends {
-    Streamed(Append),
-    /// Heartbeats: empty, and never behind entries.
+/// The link that a client's appends use.
+enum AppendRoute {
+    Streamed(AppendLink),
+    /// Heartbeats, which must not wait behind entries.
     OnControl,
 }
 
 impl Network {
     fn client(
-        &self,
+        self: &Arc<Self>,
         target: MemberId,
         member: &Member,
-        appends: impl FnOnce(Arc<Peer>) -> Appends,
+        appends: impl FnOnce(Arc<Peer>) -> AppendRoute,
     ) -> Client {
         assert_eq!(target, member.id);
-        let peer = self.0.peers.get_or_open(&self.0, member);
-        Client { shared: Arc::clone(&self.0), peer: Arc::clone(&peer), appends: appends(peer) }
+        let peer = self.peers.get_or_open(member);
+        Client { network: Arc::clone(self), peer: Arc::clone(&peer), appends: appends(peer) }
     }
 }
 
-impl RaftNetworkFactory<TypeConfig> for Network {
+pub(crate) struct ClientFactory(pub Arc<Network>);
+
+impl RaftNetworkFactory<TypeConfig> for ClientFactory {
     type Network = Client;
 
     async fn new_client(&mut self, target: MemberId, member: &Member) -> Client {
-        let shared = Arc::clone(&self.0);
-        self.client(target, member, |peer| Appends::Streamed(Append::new(shared, peer)))
+        self.0.client(target, member, |peer| {
+            AppendRoute::Streamed(AppendLink::new(Arc::clone(&self.0.appends), peer))
+        })
     }
 
     async fn new_heartbeat_client(&mut self, target: MemberId, member: &Member) -> Client {
-        self.client(target, member, |_| Appends::OnControl)
+        self.0.client(target, member, |_| AppendRoute::OnControl)
     }
 }
 
 impl Client {
-    async fn ask(&self, request: Request, option: &RPCOption) -> Result<Reply, RPCError<TypeConfig>> {
-        self.peer.control.request(request, option.hard_ttl()).await.map_err(|error| rpc_error(&error))
+    async fn request(&self, request: Request, option: &RPCOption) -> Result<Reply, RPCError<TypeConfig>> {
+        self.peer.control.request(request, option.hard_ttl()).await.map_err(|error| unreachable_error(&error))
     }
 }
 
 async fn heartbeat(
-    shared: &Shared,
+    network: &Network,
     peer: &Peer,
     request: AppendEntriesRequest<TypeConfig>,
     option: RPCOption,
-) -> AppendAnswer {
-    shared.led.tells(&request.vote, request.leader_commit);
-    // At its own limit openraft drops this, and nobody would count it.
-    let within = option.hard_ttl() * 19 / 20;
-    let reply = peer.control.request(Request::Append(request), within).await;
-    // To whom there is no link, nothing was sent.
+) -> AppendResult {
+    network.leader_commit.record_sent(&request.vote, request.leader_commit);
+    // Time out before openraft does, because it would drop this future before the failure is counted.
+    let limit = option.hard_ttl() * 19 / 20;
+    let reply = peer.control.request(Request::Append(request), limit).await;
+    // If the link is down, no heartbeat was sent.
     if reply.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
-        shared.metrics.server.heartbeat_failures.inc();
+        network.metrics.server.heartbeat_failures.inc();
     }
-    match reply.map_err(|error| rpc_error(&error))? {
+    match reply.map_err(|error| unreachable_error(&error))? {
         Reply::Append(result) => {
             // A heartbeat refers to an entry that the follower has acknowledged.
             if let Err(StreamAppendError::Conflict(entry)) = &result {
@@ -105,7 +119,7 @@ async fn heartbeat(
             }
             Ok(result)
         }
-        other => Err(wrong(&other, "a heartbeat")),
+        other => Err(unexpected_reply(&other, "a heartbeat")),
     }
 }
 
@@ -117,27 +131,28 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        heartbeat(&self.shared, &self.peer, request, option).await.map(AppendEntriesResponse::from)
+        heartbeat(&self.network, &self.peer, request, option).await.map(AppendEntriesResponse::from)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendAnswer>, RPCError<TypeConfig>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        let Self { shared, peer, appends } = self;
+        let Self { network, peer, appends } = self;
         match appends {
-            Appends::Streamed(append) => {
-                let answers = append.stream(requests);
-                async move { Ok(answers) }.boxed()
+            AppendRoute::Streamed(append) => {
+                let responses = append.stream(requests);
+                async move { Ok(responses) }.boxed()
             }
-            Appends::OnControl => {
-                let (shared, peer) = (&*shared, &*peer);
-                let answers = requests.then(move |request| heartbeat(shared, peer, request, option.clone()));
-                async move { Ok(answers.boxed()) }.boxed()
+            AppendRoute::OnControl => {
+                let (network, peer) = (&*network, &*peer);
+                let responses =
+                    requests.then(move |request| heartbeat(network, peer, request, option.clone()));
+                async move { Ok(responses.boxed()) }.boxed()
             }
         }
     }
@@ -148,15 +163,15 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let own_last = request.last_log_id;
-        match self.ask(Request::Vote(request), &option).await? {
+        match self.request(Request::Vote(request), &option).await? {
             Reply::Vote(response) => {
                 // Let the member with the longer log campaign first.
                 if response.last_log_id > own_last {
-                    self.shared.election_timer.reset_after(2 * self.shared.timing.election);
+                    self.network.election_timer.reset_after(2 * self.network.election_timeout);
                 }
                 Ok(response)
             }
-            other => Err(wrong(&other, "a vote")),
+            other => Err(unexpected_reply(&other, "a vote")),
         }
     }
 
@@ -165,9 +180,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(Request::PreVote(request), &option).await? {
+        match self.request(Request::PreVote(request), &option).await? {
             Reply::Vote(response) => Ok(response),
-            other => Err(wrong(&other, "a pre-vote")),
+            other => Err(unexpected_reply(&other, "a pre-vote")),
         }
     }
 
@@ -182,19 +197,17 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let error = io::Error::other("cannot send a snapshot that is not installed");
             return Err(NetworkError::new(&error).into());
         };
-        tokio::select! {
-                    closed = cancel => Err(closed.into()),
-                    sent = snapshot::send(&self.shared, &self.peer, vote, saved) => match sent {
-                        Ok(vote) => Ok(SnapshotResponse::new(vote)),
-                        Err(error) => {
-                            // An unreachable peer has already been reported.
-        if self.peer.control.is_up() {
-        tracing::warn!(peer = %self.peer.id, %error, "snapshot was not installed");
-        }
-                            Err(Unreachable::new(&error).into())
-                        }
-                    },
-                }
+        let sent = tokio::select! {
+            closed = cancel => return Err(closed.into()),
+            sent = self.network.snapshots.send(&self.peer, vote, saved) => sent,
+        };
+        sent.map(SnapshotResponse::new).map_err(|error| {
+            // An unreachable peer has already been reported.
+            if self.peer.control.is_up() {
+                tracing::warn!(peer = %self.peer.id, %error, "snapshot was not installed");
+            }
+            Unreachable::new(&error).into()
+        })
     }
 
     async fn transfer_leader(
@@ -203,10 +216,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let expected = request.last_log_id().copied();
-        match self.ask(Request::Transfer(request), &option).await? {
+        match self.request(Request::Transfer(request), &option).await? {
             Reply::Transfer(true) => Ok(Ok(())),
             Reply::Transfer(false) => Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None })),
-            other => Err(wrong(&other, "a transfer")),
+            other => Err(unexpected_reply(&other, "a transfer")),
         }
     }
 
@@ -216,18 +229,6 @@ impl RaftNetworkV2<TypeConfig> for Client {
     }
 }
 
-type AppendAnswer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
-
-/// A peer that cannot be reached is not asked again at once.
-pub(crate) fn rpc_error(error: &io::Error) -> RPCError<TypeConfig> {
-    RPCError::Unreachable(Unreachable::new(error))
-}
-
-/// A connection that broke under way is tried again at once.
-pub(crate) fn network_error(error: &io::Error) -> RPCError<TypeConfig> {
-    RPCError::Network(NetworkError::new(error))
-}
-
-fn wrong(reply: &Reply, to: &str) -> RPCError<TypeConfig> {
-    network_error(&bad(format!("unexpected response to {to}: {reply:?}")))
+fn unexpected_reply(reply: &Reply, to: &str) -> RPCError<TypeConfig> {
+    network_error(&invalid_data(format!("unexpected response to {to}: {reply:?}")))
 }

@@ -9,16 +9,24 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use kvorum_core::membership::{Alarm, AlarmKind};
-use kvorum_state::apply::{Command, Rejection};
+use kvorum_core::types::MemberId;
+use kvorum_state::apply::{Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
+use kvorum_storage::wal::Wal;
+use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use super::engine::AsyncEngine;
+use super::flush::Flusher;
+use super::wal_pressure::WalPressure;
 use crate::error::Error;
-use crate::shared::Shared;
+use crate::host::Host;
+use crate::pending::proposals::Proposals;
+use crate::pending::reads::Reads;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -33,6 +41,7 @@ pub struct Resources {
     pub ballasts: Vec<Ballast>,
 }
 
+/// The limits, and the results of the last check.
 #[derive(Default)]
 pub(crate) struct Capacity {
     pub resources: Resources,
@@ -107,18 +116,6 @@ impl IndexMemory {
         Self { bytes, available, alarm_bytes, dead_bytes: 0 }
     }
 
-    pub(crate) fn measure(shared: &Shared) -> Self {
-        let (store, uses_segments) = (shared.state.store(), shared.engine.uses_segments());
-        let lease_bytes = shared.state.leases().memory_bytes();
-        let other_bytes = lease_bytes + shared.state.auth().memory_bytes() as u64;
-        // Values that are about to be flushed count as buffers.
-        let is_flushing = uses_segments && !shared.maintenance.is_disk_full();
-        let bytes = store.index_bytes() + other_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
-        let index =
-            Self::new(bytes, shared.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
-        Self { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
-    }
-
     /// Leaves out compacted records up to a margin, so that they are reclaimed before they raise the alarm.
     fn counted_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.dead_bytes.min(self.alarm_bytes / 4))
@@ -180,142 +177,182 @@ impl Shortage {
     }
 }
 
-/// Checks the member's resources until it stops.
-pub(crate) async fn monitor(shared: Arc<Shared>) {
-    let mut size = shared.state.store().size_in_use_in_bytes();
-    loop {
-        let before = std::mem::replace(&mut size, shared.state.store().size_in_use_in_bytes());
-        // As in etcd, a disarmed alarm returns only with the next write.
-        let quota = if size > before { check_quota(&shared).await } else { Ok(()) };
-        if let Err(error) = check(&shared).await.and(quota) {
-            tracing::warn!(%error, "failed to raise the NOSPACE alarm");
-        }
-        let _ = timeout(CHECK_INTERVAL, shared.capacity.due.notified()).await;
-    }
+/// Measures the resources, and raises the alarm.
+pub(crate) struct CapacityCheck {
+    pub me: MemberId,
+    pub capacity: Arc<Capacity>,
+    pub state: State,
+    pub engine: AsyncEngine,
+    pub wal: Wal,
+    pub flusher: Arc<Flusher>,
+    pub wal_pressure: Arc<WalPressure>,
+    pub reads: Arc<Reads>,
+    pub proposals: Arc<Proposals>,
+    pub metrics: Metrics,
+    pub host: Host,
 }
 
-/// Raises the alarm if writes through other members, whose quotas may be larger, have exceeded this member's.
-async fn check_quota(shared: &Shared) -> Result<(), Error> {
-    let Some(quota) = shared.capacity.resources.quota_bytes else { return Ok(()) };
-    let alarm = Alarm { member: shared.me, kind: AlarmKind::NoSpace };
-    let excess_size = || {
-        let is_raised = shared.state.alarms().contains(&alarm);
-        Some(shared.state.store().size_in_use_in_bytes()).filter(|size| *size > quota && !is_raised)
-    };
-    if excess_size().is_none() {
-        return Ok(());
+impl CapacityCheck {
+    pub(super) fn memory_limit(&self) -> Option<u64> {
+        self.capacity.resources.memory_bytes
     }
-    // A member that is catching up may be replaying data that was compacted later.
-    shared.reads.wait().await?;
-    let Some(size) = excess_size() else { return Ok(()) };
-    tracing::warn!("quota-size-bytes" = quota, "size-bytes" = size, "space quota exceeded; raising alarm");
-    shared.propose(Command::RaiseAlarm(alarm), usize::MAX).await.map(drop)
-}
 
-/// Refuses a put before it is proposed. A put that is refused only when it is applied still fills the WAL.
-pub(crate) async fn admit_put(shared: &Arc<Shared>) -> Result<(), Error> {
-    let has_alarm = || shared.state.alarms().iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
-    if !shared.capacity.is_exhausted.load(Ordering::Relaxed) && !has_alarm() {
-        return Ok(());
+    pub(crate) fn index_memory(&self) -> IndexMemory {
+        let (store, uses_segments) = (self.state.store(), self.engine.uses_segments());
+        let lease_bytes = self.state.leases().memory_bytes();
+        let other_bytes = lease_bytes + self.state.auth().memory_bytes() as u64;
+        // Values that are about to be flushed count as buffers.
+        let is_flushing = uses_segments && !self.flusher.is_disk_full();
+        let bytes = store.index_bytes() + other_bytes + if is_flushing { 0 } else { store.unwritten_bytes() };
+        let index =
+            IndexMemory::new(bytes, self.capacity.resources.memory_bytes.unwrap_or(u64::MAX), uses_segments);
+        IndexMemory { dead_bytes: if is_flushing { store.dead_index_bytes() } else { 0 }, ..index }
     }
-    Box::pin(async {
-        // The alarm may just have been disarmed through another member.
-        shared.reads.wait().await?;
-        match check(shared).await? {
-            Some(shortage) => Err(shortage.to_error()),
-            None if has_alarm() => Err(Rejection::NoSpace.into()),
-            None => Ok(()),
-        }
-    })
-    .await
-}
 
-/// Returns the bytes of values that can be written at once: to the disk, or to memory if they cannot be flushed.
-pub(crate) async fn space_for_values(shared: &Arc<Shared>) -> Result<u64, Error> {
-    if !shared.engine.uses_segments() || shared.maintenance.is_disk_full() {
-        return Ok(IndexMemory::measure(shared).slack());
-    }
-    let measured = Arc::clone(shared);
-    let volume = shared.host.spawn_blocking(move || measure_volumes(&measured)).await;
-    Ok(volume.map_err(|_| Error::Stopped)?.map_or(0, |volume| volume.slack()))
-}
-
-/// Raises the alarm if a resource is exhausted.
-async fn check(shared: &Arc<Shared>) -> Result<Option<Shortage>, Error> {
-    let alarm = Alarm { member: shared.me, kind: AlarmKind::NoSpace };
-    // Read first, so that a measurement from before a disarm cannot raise the alarm again.
-    let is_raised = shared.state.alarms().contains(&alarm);
-    let measured = Arc::clone(shared);
-    let shortage = shared.host.spawn_blocking(move || find_shortage(&measured)).await;
-    let shortage = shortage.map_err(|_| Error::Stopped)?;
-    let was_exhausted = shared.capacity.is_exhausted.swap(shortage.is_some(), Ordering::Relaxed);
-    if let Some(shortage) = &shortage {
-        if !was_exhausted || !is_raised {
-            shortage.log();
-        }
-        if !is_raised {
-            shared.propose(Command::RaiseAlarm(alarm), usize::MAX).await?;
+    /// Checks the member's resources until it stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut size = self.state.store().size_in_use_in_bytes();
+        loop {
+            let before = std::mem::replace(&mut size, self.state.store().size_in_use_in_bytes());
+            // As in etcd, a disarmed alarm returns only with the next write.
+            let quota = if size > before { self.check_quota().await } else { Ok(()) };
+            if let Err(error) = self.check().await.and(quota) {
+                tracing::warn!(%error, "failed to raise the NOSPACE alarm");
+            }
+            let _ = timeout(CHECK_INTERVAL, self.capacity.due.notified()).await;
         }
     }
-    Ok(shortage)
-}
 
-fn find_shortage(shared: &Shared) -> Option<Shortage> {
-    let volume = manage_space(shared)
-        .inspect_err(|error| tracing::warn!(%error, "cannot check the free disk space"))
-        .ok();
-    let (index, metrics) = (IndexMemory::measure(shared), &shared.metrics.capacity);
-    metrics.index_bytes.set(gauge(index.bytes));
-    shared.capacity.is_memory_wasted.store(index.is_wasted(), Ordering::Relaxed);
-    if let Some(limit) = shared.capacity.resources.memory_bytes {
-        metrics.memory_limit_bytes.set(gauge(limit));
-        metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
-    }
-    // An entry is written twice, and a transaction of tiny puts adds many times its size to the index.
-    let safe_bytes = volume.map_or(u64::MAX, |volume| volume.slack() / 4).min(index.slack() / 32);
-    shared.capacity.bytes_until_check.store(gauge(safe_bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
-    let full = volume.filter(|volume| volume.slack() == 0 || shared.maintenance.is_disk_full());
-    full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index)))
-}
-
-/// Frees expendable files if space is low, and otherwise restores the ballast. Returns the fullest volume.
-fn manage_space(shared: &Shared) -> io::Result<Volume> {
-    let (volume, margin) = (measure_volumes(shared)?, shared.wal.budget_bytes() / 4);
-    let Resources { quota_bytes, ballasts, .. } = &shared.capacity.resources;
-    let is_low = volume.slack() < margin;
-    let is_near_quota = quota_bytes.is_some_and(|quota| shared.state.store().size_in_bytes() > quota / 8 * 7);
-    shared.capacity.is_space_low.store(is_low || is_near_quota, Ordering::Relaxed);
-    if is_low {
-        shared.engine.drop_older_checkpoints()?;
-        if shared.wal.last_beyond(u64::MAX, margin).is_some() {
-            shared.checkpoint_due.notify_one();
-            shared.retention.grown.notify_one();
+    /// Raises the alarm if writes through other members, whose quotas may be larger, have exceeded this member's.
+    async fn check_quota(&self) -> Result<(), Error> {
+        let Some(quota) = self.capacity.resources.quota_bytes else { return Ok(()) };
+        let alarm = Alarm { member: self.me, kind: AlarmKind::NoSpace };
+        let excess_size = || {
+            let is_raised = self.state.alarms().contains(&alarm);
+            Some(self.state.store().size_in_use_in_bytes()).filter(|size| *size > quota && !is_raised)
+        };
+        if excess_size().is_none() {
+            return Ok(());
         }
-        return measure_volumes(shared);
+        // A member that is catching up may be replaying data that was compacted later.
+        self.reads.wait().await?;
+        let Some(size) = excess_size() else { return Ok(()) };
+        tracing::warn!(
+            "quota-size-bytes" = quota,
+            "size-bytes" = size,
+            "space quota exceeded; raising alarm"
+        );
+        self.proposals.propose_internal(Command::RaiseAlarm(alarm)).await.map(drop)
     }
-    // Kvorum 0.1 would never release a ballast file after a rollback.
-    if shared.engine.uses_segments()
-        && !shared.maintenance.is_disk_full()
-        && let Err(error) = ballasts.iter().try_for_each(|ballast| ballast.restore(volume.reserve + margin))
-    {
-        tracing::debug!(%error, "cannot allocate the ballast file");
-    }
-    Ok(volume)
-}
 
-fn measure_volumes(shared: &Shared) -> io::Result<Volume> {
-    let Shared { engine, wal, metrics, .. } = shared;
-    let before = engine.working_bytes();
-    let spaces = (engine.segments().space()?, wal.space()?);
-    // A concurrent write must not count both as used and as still needed.
-    let working_bytes = before.min(engine.working_bytes());
-    let data = Volume::new("data", spaces.0, working_bytes, wal.budget_bytes());
-    let wal = Volume::new("wal", spaces.1, working_bytes.and(Some(0)), wal.budget_bytes());
-    for volume in [data, wal] {
-        metrics.capacity.disk_free_bytes.with_label_values(&[volume.name]).set(gauge(volume.free));
-        metrics.capacity.disk_reserve_bytes.with_label_values(&[volume.name]).set(gauge(volume.reserve));
+    /// Refuses a put before it is proposed. A put that is refused only when it is applied still fills the WAL.
+    pub(crate) async fn admit_put(self: &Arc<Self>) -> Result<(), Error> {
+        let has_alarm = || self.state.alarms().iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
+        if !self.capacity.is_exhausted.load(Ordering::Relaxed) && !has_alarm() {
+            return Ok(());
+        }
+        Box::pin(async {
+            // The alarm may just have been disarmed through another member.
+            self.reads.wait().await?;
+            match self.check().await? {
+                Some(shortage) => Err(shortage.to_error()),
+                None if has_alarm() => Err(Rejection::NoSpace.into()),
+                None => Ok(()),
+            }
+        })
+        .await
     }
-    Ok(std::cmp::min_by_key(data, wal, Volume::slack))
+
+    /// Returns the bytes of values that can be written at once: to the disk, or to memory if they cannot be flushed.
+    pub(crate) async fn space_for_values(self: &Arc<Self>) -> Result<u64, Error> {
+        if !self.engine.uses_segments() || self.flusher.is_disk_full() {
+            return Ok(self.index_memory().slack());
+        }
+        let measured = Arc::clone(self);
+        let volume = self.host.spawn_blocking(move || measured.measure_volumes()).await;
+        Ok(volume.map_err(|_| Error::Stopped)?.map_or(0, |volume| volume.slack()))
+    }
+
+    /// Raises the alarm if a resource is exhausted.
+    async fn check(self: &Arc<Self>) -> Result<Option<Shortage>, Error> {
+        let alarm = Alarm { member: self.me, kind: AlarmKind::NoSpace };
+        // Read first, so that a measurement from before a disarm cannot raise the alarm again.
+        let is_raised = self.state.alarms().contains(&alarm);
+        let measured = Arc::clone(self);
+        let shortage = self.host.spawn_blocking(move || measured.find_shortage()).await;
+        let shortage = shortage.map_err(|_| Error::Stopped)?;
+        let was_exhausted = self.capacity.is_exhausted.swap(shortage.is_some(), Ordering::Relaxed);
+        if let Some(shortage) = &shortage {
+            if !was_exhausted || !is_raised {
+                shortage.log();
+            }
+            if !is_raised {
+                self.proposals.propose_internal(Command::RaiseAlarm(alarm)).await?;
+            }
+        }
+        Ok(shortage)
+    }
+
+    fn find_shortage(&self) -> Option<Shortage> {
+        let volume = self
+            .manage_space()
+            .inspect_err(|error| tracing::warn!(%error, "cannot check the free disk space"))
+            .ok();
+        let (index, metrics) = (self.index_memory(), &self.metrics.capacity);
+        metrics.index_bytes.set(gauge(index.bytes));
+        self.capacity.is_memory_wasted.store(index.is_wasted(), Ordering::Relaxed);
+        if let Some(limit) = self.capacity.resources.memory_bytes {
+            metrics.memory_limit_bytes.set(gauge(limit));
+            metrics.index_limit_bytes.set(gauge(index.alarm_bytes));
+        }
+        // An entry is written twice, and a transaction of tiny puts adds many times its size to the index.
+        let safe_bytes = volume.map_or(u64::MAX, |volume| volume.slack() / 4).min(index.slack() / 32);
+        self.capacity.bytes_until_check.store(gauge(safe_bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
+        let full = volume.filter(|volume| volume.slack() == 0 || self.flusher.is_disk_full());
+        full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index)))
+    }
+
+    /// Frees expendable files if space is low, and otherwise restores the ballast. Returns the fullest volume.
+    fn manage_space(&self) -> io::Result<Volume> {
+        let (volume, margin) = (self.measure_volumes()?, self.wal.budget_bytes() / 4);
+        let Resources { quota_bytes, ballasts, .. } = &self.capacity.resources;
+        let is_low = volume.slack() < margin;
+        let is_near_quota =
+            quota_bytes.is_some_and(|quota| self.state.store().size_in_bytes() > quota / 8 * 7);
+        self.capacity.is_space_low.store(is_low || is_near_quota, Ordering::Relaxed);
+        if is_low {
+            self.engine.drop_older_checkpoints()?;
+            if self.wal.last_beyond(u64::MAX, margin).is_some() {
+                self.wal_pressure.checkpoint_due.notify_one();
+                self.wal_pressure.grown.notify_one();
+            }
+            return self.measure_volumes();
+        }
+        // Kvorum 0.1 would never release a ballast file after a rollback.
+        if self.engine.uses_segments()
+            && !self.flusher.is_disk_full()
+            && let Err(error) =
+                ballasts.iter().try_for_each(|ballast| ballast.restore(volume.reserve + margin))
+        {
+            tracing::debug!(%error, "cannot allocate the ballast file");
+        }
+        Ok(volume)
+    }
+
+    fn measure_volumes(&self) -> io::Result<Volume> {
+        let Self { engine, wal, metrics, .. } = self;
+        let before = engine.working_bytes();
+        let spaces = (engine.segments().space()?, wal.space()?);
+        // A concurrent write must not count both as used and as still needed.
+        let working_bytes = before.min(engine.working_bytes());
+        let data = Volume::new("data", spaces.0, working_bytes, wal.budget_bytes());
+        let wal = Volume::new("wal", spaces.1, working_bytes.and(Some(0)), wal.budget_bytes());
+        for volume in [data, wal] {
+            metrics.capacity.disk_free_bytes.with_label_values(&[volume.name]).set(gauge(volume.free));
+            metrics.capacity.disk_reserve_bytes.with_label_values(&[volume.name]).set(gauge(volume.reserve));
+        }
+        Ok(std::cmp::min_by_key(data, wal, Volume::slack))
+    }
 }
 
 fn gauge(bytes: u64) -> i64 {

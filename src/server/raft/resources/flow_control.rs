@@ -7,15 +7,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_state::apply::Command;
+use kvorum_state::apply::{Command, State};
 use kvorum_state::auth::AuthCommand;
 use kvorum_state::mvcc::{Deletes, KeyRange, Op, PutOp, Store, TOMBSTONE_BYTES, TxnOp};
+use kvorum_storage::wal::Wal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use super::capacity::{CapacityCheck, IndexMemory};
 use crate::error::Error;
-use crate::resources::capacity::{self, IndexMemory};
-use crate::shared::Shared;
+use crate::host::Host;
+use crate::pending::reads::Reads;
+use crate::timing::Timing;
 
 /// Proposals up to this size are limited only by their number.
 const SMALL_BYTES: usize = 1024;
@@ -103,91 +106,100 @@ struct Estimate {
     deletes: Deletes,
 }
 
-/// Waits until the command fits the window. The permit must be held until the proposal completes.
-pub(crate) async fn admit(
-    shared: &Arc<Shared>,
-    command: &Command,
-) -> Result<Option<OwnedSemaphorePermit>, Error> {
-    let writes = Writes::of(command);
-    if writes.grows_auth {
-        IndexMemory::measure(shared).require_headroom()?;
-    }
-    if writes.depends_on_store() && shared.capacity.resources.memory_bytes.is_some() {
-        return Box::pin(admit_by_estimate(shared, writes)).await;
-    }
-    let permit = reserve(shared, writes.put_bytes.saturating_add(writes.deleted_keys.bytes as usize)).await?;
-    check_deletes(shared, writes.deleted_keys)?;
-    Ok(permit)
+pub(crate) struct FlowControl {
+    pub timing: Timing,
+    pub window: Window,
+    pub capacity: Arc<CapacityCheck>,
+    pub state: State,
+    pub wal: Wal,
+    pub reads: Arc<Reads>,
+    pub host: Host,
 }
 
-async fn admit_by_estimate(
-    shared: &Arc<Shared>,
-    writes: Writes,
-) -> Result<Option<OwnedSemaphorePermit>, Error> {
-    // A member that lags would estimate from old data.
-    shared.reads.wait().await?;
-    let writes = Arc::new(writes);
-    let mut estimate = estimate(shared, &writes).await?;
-    let bytes = writes.put_bytes.saturating_add((estimate.copied_bytes + estimate.deletes.bytes) as usize);
-    let must_wait = bytes.min(shared.window.bytes) > shared.window.permits.available_permits();
-    let permit = reserve(shared, bytes).await?;
-    if must_wait {
-        estimate = self::estimate(shared, &writes).await?;
+impl FlowControl {
+    /// Waits until the command fits the window. The permit must be held until the proposal completes.
+    pub(crate) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        let writes = Writes::of(command);
+        if writes.grows_auth {
+            self.capacity.index_memory().require_headroom()?;
+        }
+        if writes.depends_on_store() && self.capacity.memory_limit().is_some() {
+            return Box::pin(self.admit_by_estimate(writes)).await;
+        }
+        let permit =
+            self.reserve(writes.put_bytes.saturating_add(writes.deleted_keys.bytes as usize)).await?;
+        self.check_deletes(writes.deleted_keys)?;
+        Ok(permit)
     }
-    check_deletes(shared, estimate.deletes)?;
-    if estimate.copied_bytes > shared.window.bytes as u64 {
-        let allowed = capacity::space_for_values(shared).await? / member_count(shared);
-        if estimate.copied_bytes > allowed {
-            return Err(Error::CopyTooLarge { bytes: estimate.copied_bytes, allowed });
+
+    async fn admit_by_estimate(&self, writes: Writes) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        // A member that lags would estimate from old data.
+        self.reads.wait().await?;
+        let writes = Arc::new(writes);
+        let mut estimate = self.estimate(&writes).await?;
+        let bytes =
+            writes.put_bytes.saturating_add((estimate.copied_bytes + estimate.deletes.bytes) as usize);
+        let must_wait = bytes.min(self.window.bytes) > self.window.permits.available_permits();
+        let permit = self.reserve(bytes).await?;
+        if must_wait {
+            estimate = self.estimate(&writes).await?;
+        }
+        self.check_deletes(estimate.deletes)?;
+        if estimate.copied_bytes > self.window.bytes as u64 {
+            let allowed = self.capacity.space_for_values().await? / self.member_count();
+            if estimate.copied_bytes > allowed {
+                return Err(Error::CopyTooLarge { bytes: estimate.copied_bytes, allowed });
+            }
+        }
+        Ok(permit)
+    }
+
+    async fn estimate(&self, writes: &Arc<Writes>) -> Result<Estimate, Error> {
+        let store = self.state.store();
+        let copied_bytes = writes.copied_keys.iter().map(|key| store.value_len(key) as u64).sum();
+        let deletes = match store.try_estimate_deletes(&writes.deleted_ranges, writes.deleted_keys) {
+            Some(deletes) => deletes,
+            None => {
+                let (store, writes) = (store.clone(), Arc::clone(writes));
+                let scan = move || store.estimate_deletes(&writes.deleted_ranges, writes.deleted_keys);
+                self.host.spawn_blocking(scan).await.map_err(|_| Error::Stopped)?
+            }
+        };
+        Ok(Estimate { copied_bytes, deletes })
+    }
+
+    /// A command that is larger than the window takes all of it.
+    async fn reserve(&self, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        if bytes <= SMALL_BYTES {
+            return Ok(None);
+        }
+        let permit = Arc::clone(&self.window.permits).acquire_many_owned(bytes.min(self.window.bytes) as u32);
+        let permit =
+            Box::pin(timeout(self.timing.request_timeout(), permit)).await.map_err(|_| Error::Timeout)?;
+        self.check_wal_backlog(bytes)?;
+        Ok(permit.ok())
+    }
+
+    /// Refuses a large proposal if the WAL's write queue is too long. Followers can commit without a slow leader's disk.
+    pub(crate) fn check_wal_backlog(&self, proposal_bytes: usize) -> Result<(), Error> {
+        let limit = self.capacity.memory_limit().filter(|_| proposal_bytes > SMALL_BYTES);
+        match limit.is_some_and(|limit| self.wal.cached_bytes() > limit / 4) {
+            true => Err(Error::TooManyRequests),
+            false => Ok(()),
         }
     }
-    Ok(permit)
-}
 
-async fn estimate(shared: &Arc<Shared>, writes: &Arc<Writes>) -> Result<Estimate, Error> {
-    let store = shared.state.store();
-    let copied_bytes = writes.copied_keys.iter().map(|key| store.value_len(key) as u64).sum();
-    let deletes = match store.try_estimate_deletes(&writes.deleted_ranges, writes.deleted_keys) {
-        Some(deletes) => deletes,
-        None => {
-            let (store, writes) = (store.clone(), Arc::clone(writes));
-            let scan = move || store.estimate_deletes(&writes.deleted_ranges, writes.deleted_keys);
-            shared.host.spawn_blocking(scan).await.map_err(|_| Error::Stopped)?
+    fn member_count(&self) -> u64 {
+        self.state.members().iter().count().max(1) as u64
+    }
+
+    fn check_deletes(&self, deletes: Deletes) -> Result<(), Error> {
+        if deletes.keys == 0 {
+            return Ok(());
         }
-    };
-    Ok(Estimate { copied_bytes, deletes })
-}
-
-/// A command that is larger than the window takes all of it.
-async fn reserve(shared: &Shared, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Error> {
-    if bytes <= SMALL_BYTES {
-        return Ok(None);
+        let space = DeleteSpace::measure(self.state.store(), self.capacity.index_memory());
+        space.check(deletes, self.window.bytes as u64, self.member_count())
     }
-    let permit = Arc::clone(&shared.window.permits).acquire_many_owned(bytes.min(shared.window.bytes) as u32);
-    let permit = Box::pin(timeout(shared.request_timeout(), permit)).await.map_err(|_| Error::Timeout)?;
-    check_wal_backlog(shared, bytes)?;
-    Ok(permit.ok())
-}
-
-/// Refuses a large proposal if the WAL's write queue is too long. Followers can commit without a slow leader's disk.
-pub(crate) fn check_wal_backlog(shared: &Shared, proposal_bytes: usize) -> Result<(), Error> {
-    let limit = shared.capacity.resources.memory_bytes.filter(|_| proposal_bytes > SMALL_BYTES);
-    match limit.is_some_and(|limit| shared.wal.cached_bytes() > limit / 4) {
-        true => Err(Error::TooManyRequests),
-        false => Ok(()),
-    }
-}
-
-fn member_count(shared: &Shared) -> u64 {
-    shared.state.members().iter().count().max(1) as u64
-}
-
-fn check_deletes(shared: &Shared, deletes: Deletes) -> Result<(), Error> {
-    if deletes.keys == 0 {
-        return Ok(());
-    }
-    let space = DeleteSpace::measure(shared.state.store(), IndexMemory::measure(shared));
-    space.check(deletes, shared.window.bytes as u64, member_count(shared))
 }
 
 /// The memory for tombstones.

@@ -1,4 +1,9 @@
 //! Keeps this member within its memory, disk space and quota.
+//!
+//! A committed entry must be applied on every member, so the limits are enforced before a command is proposed.
 
 pub(crate) mod capacity;
+pub(crate) mod engine;
 pub(crate) mod flow_control;
+pub(crate) mod flush;
+pub(crate) mod wal_pressure;

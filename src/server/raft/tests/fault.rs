@@ -1,5 +1,5 @@
-//! A disk that fails a sync: the member must stop, and must not acknowledge what it may have lost. A disk that has no room
-//! for a checkpoint: it goes on. A disk that is slower than clients write: it keeps nobody else.
+//! Disk faults. A failed sync stops the member, which acknowledges nothing that it may have lost. A disk without space
+//! for a checkpoint does not stop it, and a slow disk does not hold back other members.
 
 use std::ops::Range;
 use std::path::Path;
@@ -7,16 +7,15 @@ use std::path::Path;
 use kvorum_storage::fs::{Disk, File, Fs, Space};
 
 use super::*;
-use crate::shared::Sending;
 
-/// The real disk until `broken` is set; then no sync succeeds.
+/// The real disk, with injected faults. While `broken` is set, every sync fails.
 #[derive(Clone, Default)]
 struct Breaking {
     disk: Disk,
     broken: Arc<AtomicBool>,
-    /// It says that it is full.
+    /// It reports no free space.
     full: Arc<AtomicBool>,
-    /// It is full all at once: no checkpoint is written to its end.
+    /// It reports free space, but creating a checkpoint fails.
     overflows: Arc<AtomicBool>,
     slow: Arc<AtomicBool>,
     volume_bytes: Option<u64>,
@@ -111,7 +110,7 @@ async fn alone_on(disk: &Breaking) -> TestCluster {
     cluster
 }
 
-/// The last one and the log behind it hold all that there is.
+/// The previous checkpoint and the log still hold everything.
 #[tokio::test]
 async fn a_member_goes_on_without_room_for_a_checkpoint() {
     let disk = Breaking::default();
@@ -133,7 +132,7 @@ async fn a_member_goes_on_without_room_for_a_checkpoint() {
     }
 }
 
-/// While something is on its way to a follower, the log before it stays. To this one something always is.
+/// openraft keeps the entries that are in flight to a follower, and a slow follower always has some.
 #[tokio::test]
 async fn a_disk_that_is_slower_than_clients_write_does_not_keep_the_log_of_the_leader() {
     let mut cluster = TestCluster { members: HashMap::new(), snapshot_count: 20, timing: TIMING };
@@ -156,7 +155,7 @@ async fn a_disk_that_is_slower_than_clients_write_does_not_keep_the_log_of_the_l
         }
     };
     let dropped = async {
-        let metrics = cluster.handle(leader).shared.raft().unwrap().metrics();
+        let metrics = cluster.handle(leader).parts.raft.metrics();
         let begun = metrics.borrow_watched().last_log_index;
         while metrics.borrow_watched().purged.map(|last| last.index) <= begun {
             tokio::time::sleep(TIMING.heartbeat).await;
@@ -168,12 +167,12 @@ async fn a_disk_that_is_slower_than_clients_write_does_not_keep_the_log_of_the_l
     }
 }
 
-/// Else whoever gets it would miss what followed, and be sent the next one.
+/// Otherwise the receiver would lack the entries that follow, and would need another snapshot.
 #[tokio::test]
 async fn no_checkpoint_is_made_while_one_is_on_its_way() {
     let cluster = alone_on(&Breaking::default()).await;
     let written = || Checkpoints::look_at(&cluster.members[&1].disk.path().join("snap")).unwrap();
-    let sending = Sending::begin(&cluster.handle(1).shared);
+    let sending = cluster.handle(1).parts.admission.wal_pressure.begin_snapshot_transfer();
     for n in 0..100 {
         cluster.put(1, &format!("key-{n}")).await.unwrap();
     }

@@ -4,7 +4,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_state::apply::{Envelope, ProposalId};
 
 use super::*;
-use crate::transport::{Reply, Request};
+use crate::transport::message::Request;
 use crate::types::Proposal;
 
 const NEW: FeatureLevel = FeatureLevel::LATEST;
@@ -40,7 +40,7 @@ async fn a_learner_that_defers_holds_the_level_back() {
     cluster.restart_allowing_new_level(2).await;
     for id in [1, 2] {
         cluster.wait_for_level(id).await;
-        assert_eq!(cluster.handle(id).shared.levels.get().stored, NEW);
+        assert_eq!(cluster.handle(id).parts.negotiation.levels.get().stored, NEW);
     }
     cluster.handle(1).propose(command).await.unwrap();
 }
@@ -51,7 +51,7 @@ async fn no_entry_or_snapshot_of_a_level_is_stored_before_the_mark() {
         let mut cluster = TestCluster::found_with([1], snapshot_count, TIMING).await;
         cluster.restart_allowing_new_level(1).await;
         cluster.wait_for_level(1).await;
-        while snapshot_count == 5 && cluster.handle(1).shared.wal.bounds().0 < Some(10) {
+        while snapshot_count == 5 && cluster.handle(1).parts.wal.bounds().0 < Some(10) {
             cluster.put(1, "key").await.unwrap();
         }
         let mut learner = TestMember::new(2).await;
@@ -61,8 +61,8 @@ async fn no_entry_or_snapshot_of_a_level_is_stored_before_the_mark() {
 
         let handle = &learner.running.as_ref().unwrap().handle;
         timeout(PATIENCE, handle.fault()).await.unwrap();
-        assert_eq!(handle.shared.checkpoints.latest().unwrap(), None);
-        let entries = handle.shared.wal.read(0..u64::MAX, usize::MAX).unwrap();
+        assert_eq!(Checkpoints::look_at(&learner.disk.path().join("snap")).unwrap(), None);
+        let entries = handle.parts.wal.read(0..u64::MAX, usize::MAX).unwrap();
         assert!(entries.iter().all(|entry| entry.payload != codec::raise_level(NEW).0));
     }
 }
@@ -74,7 +74,7 @@ async fn the_leader_appends_no_forwarded_proposal_that_members_cannot_apply() {
     let before = cluster.put(follower, "before").await.unwrap().index;
     let encode = |command| Envelope { id: ProposalId::default(), command }.encode();
     let unknown_field = [&encode(put("key"))[..], b"\xf8\x07\x01"].concat();
-    let proposals = &cluster.handle(follower).shared.proposals;
+    let proposals = &cluster.handle(follower).parts.proposals;
     let _pending = [
         Proposal(Bytes::new()),
         codec::proposal(b"\xff"),
@@ -92,7 +92,7 @@ async fn an_unknown_request_leaves_the_control_connection_open() {
     let cluster = TestCluster::found_with([1, 2], 10_000, SLOW).await;
     cluster.linked(1).await;
     let connected_at = cluster.handle(1).peers()[0].active_since;
-    let peer = cluster.handle(1).shared.peers.get(MemberId(2)).unwrap();
+    let peer = cluster.handle(1).parts.peers.get(MemberId(2)).unwrap();
     let error = peer.control.request(Request::Unknown(200), PATIENCE).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
     assert!(matches!(peer.control.request(Request::Ping, PATIENCE).await, Ok(Reply::Pong(_))));

@@ -4,7 +4,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::*;
-use crate::election::failover;
+use crate::log::RaftExt;
 use crate::types::{RaftTerm, Vote};
 
 const APPEND: u8 = 1;
@@ -76,7 +76,7 @@ impl TestCluster {
 async fn silent_append_and_snapshot_links_are_replaced() {
     for (kind, snapshot_count) in [(APPEND, 10_000), (SNAPSHOT, 5)] {
         let mut cluster = TestCluster::at_latest_level([1], snapshot_count).await;
-        while kind == SNAPSHOT && cluster.handle(1).shared.wal.bounds().0 < Some(10) {
+        while kind == SNAPSHOT && cluster.handle(1).parts.wal.bounds().0 < Some(10) {
             cluster.put(1, "key").await.unwrap();
         }
         let learner = cluster.newcomer(2, true).await;
@@ -98,7 +98,7 @@ async fn a_silent_forward_link_is_replaced_and_a_refused_one_is_reported() {
 
     cluster.inject(1, FORWARD, Fault::Refuse);
     cluster.members[&1].cut();
-    let leader = cluster.handle(2).shared.peers.get(MemberId(1)).unwrap();
+    let leader = cluster.handle(2).parts.peers.get(MemberId(1)).unwrap();
     timeout(PATIENCE, leader.forward.until_blocked(true)).await.unwrap();
     cluster.put(1, "key").await.unwrap();
     assert!(cluster.handle(2).is_forwarding_blocked());
@@ -128,21 +128,21 @@ async fn a_member_that_cannot_be_dialed_gets_no_pre_vote_and_does_not_stay_leade
     cluster.inject(blocked, FORWARD, Fault::Refuse);
     cluster.members[&blocked].cut();
     for id in [leader, other] {
-        let shared = &cluster.handle(id).shared;
-        timeout(PATIENCE, shared.peers.get(MemberId(leader + other - id)).unwrap().until_usable())
+        let parts = &cluster.handle(id).parts;
+        timeout(PATIENCE, parts.peers.get(MemberId(leader + other - id)).unwrap().until_usable())
             .await
             .unwrap();
-        timeout(PATIENCE, shared.peers.get(MemberId(blocked)).unwrap().until_unusable()).await.unwrap();
-        assert!(failover::withholds_pre_vote(shared, MemberId(blocked)).await);
-        assert!(!failover::withholds_pre_vote(shared, MemberId(leader + other - id)).await);
+        timeout(PATIENCE, parts.peers.get(MemberId(blocked)).unwrap().until_unusable()).await.unwrap();
+        assert!(cluster.failover(id).withholds_pre_vote(MemberId(blocked)).await);
+        assert!(!cluster.failover(id).withholds_pre_vote(MemberId(leader + other - id)).await);
     }
 
     // The member wins an election anyway, as it can without pre-vote.
     let term = cluster.handle(blocked).term().0 + 1;
     let vote = Vote::new_committed(RaftTerm(term - 1), MemberId(leader));
-    let last = failover::last_position(&cluster.handle(blocked).shared);
+    let last = cluster.handle(blocked).parts.raft.last_log_id();
     let transfer = openraft::raft::TransferLeaderRequest::new(vote, MemberId(blocked), last);
-    cluster.handle(blocked).shared.raft().unwrap().handle_transfer_leader(transfer).await.unwrap().unwrap();
+    cluster.handle(blocked).parts.raft.handle_transfer_leader(transfer).await.unwrap().unwrap();
     cluster.wait(other, |status| status.term.0 >= term).await;
     cluster.expect_write(other).await;
     assert_ne!(cluster.handle(other).status().leader, Some(MemberId(blocked)));

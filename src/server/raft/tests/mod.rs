@@ -23,7 +23,8 @@ mod outage;
 mod storage_suite;
 
 use super::*;
-use crate::election::{failover, transfer};
+use crate::election::failover::Failover;
+use crate::transport::message::{Leadership, Reply};
 use kvorum_core::clock::WallClock;
 use kvorum_core::membership::{Change, Member, Refusal};
 use kvorum_core::recovery::Epoch;
@@ -35,20 +36,20 @@ use kvorum_storage::fs::{Disk, Fs};
 use kvorum_storage::wal::{self, Wal};
 use kvorum_telemetry::metrics::Metrics;
 
-/// Far above what anything here takes, for machines that are busy.
+/// Far longer than any test needs, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(50), election: Duration::from_millis(500) };
-/// With which no election by time happens within [`PATIENCE`].
+/// With this timing, no election timer fires within [`PATIENCE`].
 const SLOW: Timing = Timing { heartbeat: Duration::from_millis(50), election: Duration::from_secs(50) };
 
-/// One member: its disk and address stay while it stops and starts.
+/// One member, whose disk and address survive restarts.
 struct TestMember {
     id: MemberId,
     disk: TempDir,
     port: u16,
     listener: Arc<TcpListener>,
     isolated: Arc<AtomicBool>,
-    /// Nobody answers it when it asks for names.
+    /// Its DNS lookups time out.
     nameless: Arc<AtomicBool>,
     accepted: Arc<Mutex<Vec<std::net::TcpStream>>>,
     link_faults: links::Faults,
@@ -150,12 +151,12 @@ impl TestMember {
         self.running = Some(Running { handle, state, accepting });
     }
 
-    /// As kill -9 would: nothing is handed over, connections end.
+    /// Stops the member as kill -9 would, without a leadership transfer, and closes its connections.
     async fn crash(&mut self) {
         let running = self.running.take().unwrap();
         running.accepting.abort();
-        running.handle.shared.stop.cancel();
-        running.handle.shared.stopped.cancelled().await;
+        running.handle.parts.tasks.stop.cancel();
+        running.handle.parts.stopped.cancelled().await;
         self.cut();
     }
 
@@ -208,7 +209,7 @@ impl TestCluster {
         }
     }
 
-    /// Until a member knows that every other clock is about so far from its own, or twice that.
+    /// Waits until the member has measured an offset of about `by`, or twice that, to every other clock.
     async fn sees_clocks_apart(&self, id: u64, by: Duration) {
         let near = |difference: Duration, from: Duration| difference.abs_diff(from) < PATIENCE;
         let all_seen = || {
@@ -229,6 +230,10 @@ impl TestCluster {
         &self.members[&id].running.as_ref().unwrap().handle
     }
 
+    fn failover(&self, id: u64) -> &Failover {
+        &self.handle(id).parts.server.control.failover
+    }
+
     fn state(&self, id: u64) -> &State {
         &self.members[&id].running.as_ref().unwrap().state
     }
@@ -242,7 +247,7 @@ impl TestCluster {
         self.members.get_mut(&id).unwrap().crash().await;
     }
 
-    /// A started, empty member that belongs to nothing yet.
+    /// Starts an empty member that is not in the cluster yet.
     async fn newcomer(&mut self, id: u64, is_learner: bool) -> Member {
         let mut member = TestMember::new(id).await;
         member.start(self.snapshot_count, self.timing);
@@ -256,7 +261,7 @@ impl TestCluster {
         running.map(|(id, _)| *id).collect()
     }
 
-    /// The leader, once every one of `ids` names the same.
+    /// Returns the leader once all of `ids` agree on it.
     async fn leader_of(&self, ids: &[u64]) -> u64 {
         loop {
             let first = self.wait(ids[0], |status| status.leader.is_some()).await;
@@ -283,7 +288,7 @@ impl TestCluster {
         *waited.unwrap_or_else(|_| panic!("member {id} stays at {:?}", self.handle(id).status())).unwrap()
     }
 
-    /// Until the links to all others are up.
+    /// Waits until the links to all other members are up.
     async fn linked(&self, id: u64) {
         let others = self.members.len() - 1;
         let links = async {
@@ -297,7 +302,7 @@ impl TestCluster {
 
     async fn wait_applied(&self, id: u64, index: LogIndex) {
         let deadline = tokio::time::Instant::now() + PATIENCE;
-        self.handle(id).shared.applied.wait(index.0, deadline).await.unwrap();
+        self.handle(id).parts.applied.wait(index.0, deadline).await.unwrap();
     }
 
     async fn put(&self, at: u64, key: &str) -> Result<Proposed, Error> {
@@ -317,7 +322,7 @@ impl TestCluster {
         timeout(PATIENCE, self.handle(at).change(change, on)).await.unwrap()
     }
 
-    /// Promotes as soon as the learner is in step.
+    /// Promotes the learner as soon as it has caught up.
     async fn promote(&self, at: u64, id: u64) -> Vec<Member> {
         loop {
             match self.change(at, Change::Promote(MemberId(id))).await {
@@ -334,7 +339,7 @@ impl TestCluster {
 
     async fn isolate(&self, id: u64) {
         self.members[&id].isolated.store(true, Ordering::SeqCst);
-        // Whoever else is cut off dials again at once.
+        // The other members reconnect at once.
         self.members.values().for_each(TestMember::cut);
         let alone = async {
             while self.handle(id).peers().iter().any(|peer| peer.active_since.is_some()) {
@@ -342,7 +347,7 @@ impl TestCluster {
             }
         };
         timeout(PATIENCE, alone).await.expect("its links go down");
-        // Until it knew, it may have dialled where it was connected.
+        // Before it noticed, it may have redialed a known address.
         self.members.values().for_each(TestMember::cut);
     }
 
@@ -392,7 +397,7 @@ async fn one_member_leads_at_once_and_knows_everything_after_a_crash() {
     }
     cluster.crash(1).await;
     cluster.start(1);
-    // Before any election: what was committed is there.
+    // Committed writes are visible before any election.
     assert_eq!(cluster.version(1, "a"), 1);
     cluster.leader().await;
     timeout(PATIENCE, cluster.handle(1).read_index()).await.unwrap().unwrap();
@@ -438,12 +443,12 @@ async fn every_applied_entry_counts_whatever_it_carries() {
     for _ in 0..2 {
         let leader = cluster.leader().await;
         for id in cluster.running() {
-            // Answered by the first entry of the leader's term, which is blank.
+            // The read index is the leader's first entry, which is blank.
             timeout(PATIENCE, cluster.handle(id).read_index()).await.unwrap().unwrap();
             let status = cluster.handle(id).status();
             assert_eq!(cluster.state(id).applied(), (status.applied, status.term));
             assert!(status.committed >= status.applied, "{status:?}");
-            let raft = cluster.handle(id).shared.raft().unwrap();
+            let raft = &cluster.handle(id).parts.raft;
             let followed = async {
                 let mut metrics = raft.metrics();
                 while types::client_index(metrics.borrow_watched().last_applied) < status.applied.0 {
@@ -515,7 +520,7 @@ async fn a_learner_is_added_promoted_and_removed() {
     let members = cluster.promote(1, 2).await;
     assert!(members.iter().all(|member| !member.is_learner), "{members:?}");
     cluster.wait(2, |status| status.role == Role::Follower).await;
-    // Asked at the one that goes; decided by the leader.
+    // The member to be removed forwards the request to the leader.
     cluster.change(2, Change::Remove(MemberId(2))).await.unwrap();
     cluster.removed(2).await;
     cluster.put(1, "alone").await.unwrap();
@@ -560,7 +565,7 @@ async fn strict_rules_count_members_that_never_started_as_missing() {
     let leader = cluster.leader().await;
     let fourth = cluster.newcomer(4, false).await;
     let strict = Condition { strict: true, ..condition() };
-    // Nobody published a name yet.
+    // No member has published its name yet.
     let refused = cluster.change_on(leader, Change::Add(fourth), strict).await;
     assert_eq!(refused, Err(Error::Refused(Refusal::NotEnoughStarted)));
 }
@@ -577,7 +582,7 @@ async fn leadership_moves_to_a_voter_when_the_leader_is_asked() {
     cluster.put(leader, "still").await.unwrap();
 }
 
-/// Its links to the others are new, and so are theirs to it.
+/// A new leader needs new links in both directions.
 #[tokio::test]
 async fn a_new_leader_is_written_to_while_nobody_answers_for_names() {
     let cluster = TestCluster::found_with([1, 2, 3], 10_000, SLOW).await;
@@ -591,7 +596,7 @@ async fn a_new_leader_is_written_to_while_nobody_answers_for_names() {
     for id in [1, 2, 3] {
         cluster.put(id, "key").await.unwrap();
     }
-    // Links that break come up again, too.
+    // Broken links also reconnect.
     let broken = std::time::Instant::now();
     cluster.members.values().for_each(TestMember::cut);
     let is_new = |peer: &PeerState| peer.active_since.is_some_and(|since| since > broken);
@@ -605,7 +610,7 @@ async fn a_new_leader_is_written_to_while_nobody_answers_for_names() {
     timeout(PATIENCE, all_are_new).await.expect("the links come up again");
 }
 
-/// A leader that has asked somebody to take over refuses writes until that is done.
+/// A leader refuses writes during a transfer, so it must not start one that cannot finish.
 #[tokio::test]
 async fn a_leader_goes_on_when_whoever_is_to_take_over_is_away() {
     let mut cluster = TestCluster::found_with([1, 2, 3], 10_000, SLOW).await;
@@ -614,7 +619,7 @@ async fn a_leader_goes_on_when_whoever_is_to_take_over_is_away() {
     cluster.crash(away).await;
     let handle = cluster.handle(leader);
     let (term, soon) = (handle.status().term, tokio::time::Instant::now() + Duration::from_secs(1));
-    let moved = transfer::to(&handle.shared, MemberId(away), soon).await;
+    let moved = handle.parts.transfer.move_to(MemberId(away), soon).await;
     assert_eq!(moved, Err(Error::TimeoutLeaderTransfer));
     cluster.put(leader, "still").await.unwrap();
     assert_eq!((handle.status().term, handle.status().leader), (term, Some(MemberId(leader))));
@@ -643,7 +648,7 @@ async fn a_newcomer_gets_the_checkpoint_when_the_log_does_not_reach_back() {
     }
     let purged = |status: &Status| status.applied.0 > 200;
     cluster.wait(1, purged).await;
-    while cluster.handle(1).shared.raft().unwrap().metrics().borrow_watched().purged.is_none() {
+    while cluster.handle(1).parts.raft.metrics().borrow_watched().purged.is_none() {
         cluster.put(1, "more").await.unwrap();
     }
     let learner = cluster.newcomer(2, true).await;
@@ -654,7 +659,7 @@ async fn a_newcomer_gets_the_checkpoint_when_the_log_does_not_reach_back() {
         assert_eq!(cluster.version(2, key), 1, "{key}");
     }
     assert_eq!(cluster.state(2).members().to_vec(), cluster.state(1).members().to_vec());
-    // What it received is durable, and goes on from there.
+    // The snapshot is durable, and replication continues from it.
     cluster.crash(2).await;
     cluster.start(2);
     assert_eq!(cluster.version(2, "key-0"), 1);
@@ -676,7 +681,7 @@ async fn no_proposal_is_applied_twice_while_leaders_come_and_go() {
                 writers.push((id, tokio::spawn(async move { (handle.propose(put(&key)).await, key) })));
             }
         }
-        // Every proposal is on its way by now, and few are done.
+        // All proposals are in flight by now, and few have completed.
         tokio::task::yield_now().await;
         cluster.crash(leader).await;
         for (id, writer) in writers {
@@ -706,7 +711,7 @@ async fn a_member_that_was_cut_off_disturbs_nobody_when_it_returns() {
     let term = cluster.handle(leader).status().term;
     let lonely = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
     cluster.isolate(lonely).await;
-    // It campaigns in vain: by now it has given its leader up.
+    // It has given up on its leader by now, and its campaigns fail.
     cluster.wait(lonely, |status| status.leader.is_none()).await;
     assert_eq!(cluster.handle(lonely).status().term, term, "a pre-vote raises no term");
     cluster.put(leader, "meanwhile").await.unwrap();
@@ -722,7 +727,7 @@ async fn a_dead_leader_is_replaced_at_once_and_writes_go_on() {
     let old = cluster.leader().await;
     for other in cluster.running() {
         cluster.linked(other).await;
-        // By the time it has its answer it watches its link to the leader.
+        // Once it has a response, it is watching its link to the leader.
         cluster.put(other, "before").await.unwrap();
     }
     cluster.crash(old).await;
@@ -739,15 +744,15 @@ async fn one_broken_link_deposes_nobody() {
     let term = cluster.handle(leader).status().term;
     let lonely = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
     cluster.linked(lonely).await;
-    let lost = failover::Leadership { leader: MemberId(leader), term: term.0 };
-    let asked = failover::for_peer(&cluster.handle(lonely).shared, lost).await;
-    assert!(matches!(asked, transport::Reply::Lost { yes: false, .. }), "{asked:?}");
-    let itself = failover::for_peer(&cluster.handle(leader).shared, lost).await;
+    let lost = Leadership { leader: MemberId(leader), term: term.0 };
+    let asked = cluster.failover(lonely).serve(lost).await;
+    assert!(matches!(asked, Reply::LeaderLost { is_lost: false, .. }), "{asked:?}");
+    let itself = cluster.failover(leader).serve(lost).await;
     assert!(
-        matches!(itself, transport::Reply::Lost { yes: false, .. }),
+        matches!(itself, Reply::LeaderLost { is_lost: false, .. }),
         "the leader knows better: {itself:?}"
     );
-    assert!(!failover::is_lost(&cluster.handle(lonely).shared));
+    assert!(!cluster.failover(lonely).has_lost_leader());
 }
 
 #[tokio::test]
@@ -760,8 +765,8 @@ async fn a_leader_without_a_quorum_says_so_and_reads_time_out() {
     assert_eq!(read, Err(Error::Timeout));
 }
 
-/// A run of puts makes the leader hold back its notices of what is committed. The last one has no
-/// entries to ride with, and there are no heartbeats here to carry it.
+/// A burst of puts makes the leader hold back its commit notices. No entries follow the last one, and this test has no
+/// heartbeats that could carry it.
 #[tokio::test]
 async fn what_ends_a_run_of_puts_reaches_everybody_without_a_heartbeat() {
     let rare = Timing { heartbeat: 2 * PATIENCE, election: 5 * PATIENCE };
@@ -776,13 +781,13 @@ async fn what_ends_a_run_of_puts_reaches_everybody_without_a_heartbeat() {
         for id in 1..=3 {
             cluster.wait_applied(id, last).await;
         }
-        // What the follower's own clients wait for comes back to it as well.
+        // The follower also learns of the commit of its own proposal.
         cluster.put(follower, "at-the-follower").await.unwrap();
     }
 }
 
-/// Clocks that are hours apart are seen by everybody and change nothing: leaders are elected, writes
-/// go on, and a clock that is turned under a running leader costs it nothing.
+/// Every member measures clocks that are hours apart, but elections and writes are unaffected, even if the leader's
+/// clock jumps.
 #[tokio::test]
 async fn clocks_that_are_hours_apart_are_seen_and_change_nothing() {
     const HOUR: Duration = Duration::from_secs(3_600);

@@ -4,9 +4,10 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::*;
+use crate::host::Host;
 use crate::log::state_machine::StateMachine;
 use crate::log::store::LogStore;
-use crate::pending::waker::Courier;
+use crate::start::wiring::{Callers, open_storage};
 use crate::types::{RaftTerm, TypeConfig};
 
 impl From<u64> for RaftTerm {
@@ -22,8 +23,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let member = TestMember::new(0).await;
         let options = member.options(Arc::new(Disk::default()), 10_000, TIMING);
         let (_, log, state_machine) =
-            crate::start::open_storage(options, crate::host::Host::current().unwrap(), &Courier::default())
-                .unwrap();
+            open_storage(options, Host::current().unwrap(), &Callers::on(None)).unwrap();
         Ok((member.disk, log, state_machine))
     }
 }

@@ -1,5 +1,5 @@
-//! The control link: small requests and their answers, several at once, on one connection that is
-//! kept up all the time. Its state is what we know of the peer's health.
+//! The control link, which multiplexes small requests on one connection. It is always kept up, so its state is this
+//! member's view of the peer's health.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,73 +7,81 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use kvorum_core::clock::WallClock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use crate::shared::Shared;
-use crate::transport::dial::{Connection, dial};
-use crate::transport::frame::Frame;
-use crate::transport::message::{Link, Reply, Request};
-use crate::transport::peer::Peer;
-use crate::transport::probes::Measurement;
+use super::dial::{Connection, Dialer};
+use super::frame::Frame;
+use super::message::{Link, Reply, Request};
+use super::peer::Peer;
+use super::probes::Measurement;
+use crate::timing::Timing;
 
 const REDIAL_FIRST: Duration = Duration::from_millis(25);
-/// As often as etcd dials, so that a member that restarts is met within a heartbeat or two.
+/// etcd's dial interval. A restarted member is reconnected within one or two heartbeats.
 const REDIAL_MAX: Duration = Duration::from_millis(100);
 const BATCH: usize = 64;
 
 type Waiter = oneshot::Sender<Reply>;
 
-/// The asking end; cheap to clone.
+/// The requesting end, which is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Control {
     requests: mpsc::UnboundedSender<(Request, Waiter)>,
     up: watch::Receiver<bool>,
-    called: Arc<Notify>,
+    redial: Arc<Notify>,
+}
+
+/// What all control links have in common.
+pub(crate) struct ControlContext {
+    pub timing: Timing,
+    pub dialer: Arc<Dialer>,
+    pub wall_clock: WallClock,
 }
 
 /// The end that owns the connection.
-pub(crate) struct ControlQueue {
+pub(crate) struct ControlTask {
     requests: mpsc::UnboundedReceiver<(Request, Waiter)>,
     up: watch::Sender<bool>,
-    called: Arc<Notify>,
+    redial: Arc<Notify>,
 }
 
 impl Control {
-    pub(crate) fn new() -> (Self, ControlQueue) {
+    pub(crate) fn new() -> (Self, ControlTask) {
         let (to_link, requests) = mpsc::unbounded_channel();
         let (set_up, up) = watch::channel(false);
-        let called = Arc::new(Notify::new());
-        let queue = ControlQueue { requests, up: set_up, called: Arc::clone(&called) };
-        (Self { requests: to_link, up, called }, queue)
+        let redial = Arc::new(Notify::new());
+        let task = ControlTask { requests, up: set_up, redial: Arc::clone(&redial) };
+        (Self { requests: to_link, up, redial }, task)
     }
 
-    /// The peer has dialled us, so it can be reached: there is no pause before the next attempt.
-    pub(crate) fn call_back(&self) {
-        self.called.notify_one();
+    /// Skips the backoff. Call this when the peer has dialed this member, which suggests that it is reachable.
+    pub(crate) fn redial_now(&self) {
+        self.redial.notify_one();
     }
 
-    /// Asks, waiting for the link to come up if it is down.
+    /// Sends a request, first waiting for the link if it is down.
     ///
     /// # Errors
-    /// `NotConnected` while the link is down, `TimedOut`, or what broke the link while we waited.
-    pub(crate) async fn request(&self, request: Request, within: Duration) -> io::Result<Reply> {
-        timeout(within, self.ask(request)).await.map_err(|_| self.late())?
+    /// `NotConnected` if the link is still down after `limit`, `TimedOut` if it is up, or the error that broke it.
+    pub(crate) async fn request(&self, request: Request, limit: Duration) -> io::Result<Reply> {
+        timeout(limit, self.send_when_up(request)).await.map_err(|_| self.timeout_error())?
     }
 
     pub(crate) fn is_up(&self) -> bool {
         *self.up.borrow()
     }
 
-    /// Resolves when the link is up, or down.
+    /// Resolves when [`Self::is_up`] equals `up`.
     pub(crate) async fn until(&self, up: bool) {
-        // A peer that is closed has no link any more, which is down for good.
+        // The link of a closed peer stays down forever.
         if self.up.clone().wait_for(|is_up| *is_up == up).await.is_err() && up {
             std::future::pending().await
         }
     }
 
-    async fn ask(&self, request: Request) -> io::Result<Reply> {
+    async fn send_when_up(&self, request: Request) -> io::Result<Reply> {
         let mut up = self.up.clone();
         up.wait_for(|up| *up).await.map_err(|_| closed())?;
         let (waiter, reply) = oneshot::channel();
@@ -85,7 +93,7 @@ impl Control {
         }
     }
 
-    fn late(&self) -> io::Error {
+    fn timeout_error(&self) -> io::Error {
         let kind = if self.is_up() { io::ErrorKind::TimedOut } else { io::ErrorKind::NotConnected };
         kind.into()
     }
@@ -95,54 +103,55 @@ fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the connection to the peer was closed")
 }
 
-impl ControlQueue {
-    pub(crate) fn run(mut self, shared: &Arc<Shared>, peer: &Arc<Peer>) {
-        let (for_task, peer_for_task) = (Arc::clone(shared), Arc::clone(peer));
-        peer.spawn(shared, async move { self.keep_up(&for_task, &peer_for_task).await });
-    }
-
-    async fn keep_up(&mut self, shared: &Arc<Shared>, peer: &Peer) {
-        let mut pause = REDIAL_FIRST;
+impl ControlTask {
+    /// Keeps the link connected until the task is cancelled.
+    pub(super) async fn run(mut self, context: Arc<ControlContext>, peer: Arc<Peer>) {
+        let mut backoff = REDIAL_FIRST;
         loop {
-            match dial(shared, peer, Link::Control).await {
+            match context.dialer.dial(&peer, Link::Control).await {
                 Ok(connection) => {
-                    peer.connected(connection.peer_levels);
+                    peer.on_connected(connection.peer_levels);
                     self.up.send_replace(true);
-                    let error = self.converse(connection, shared, peer).await;
+                    let error = self.exchange_messages(connection, &context, &peer).await;
                     self.up.send_replace(false);
-                    peer.disconnected(&error);
-                    pause = REDIAL_FIRST;
+                    peer.on_disconnected(&error);
+                    backoff = REDIAL_FIRST;
                 }
-                Err(error) => peer.unreachable(&error),
+                Err(error) => peer.on_dial_failed(&error),
             }
-            // Dropping what was asked meanwhile tells the askers.
+            // Dropping the queued requests fails them.
             while self.requests.try_recv().is_ok() {}
             tokio::select! {
-                () = sleep(pause) => pause = (pause * 2).min(REDIAL_MAX),
-                () = self.called.notified() => pause = REDIAL_FIRST,
+                () = sleep(backoff) => backoff = (backoff * 2).min(REDIAL_MAX),
+                () = self.redial.notified() => backoff = REDIAL_FIRST,
             }
         }
     }
 
-    /// Carries requests and answers until the link breaks; returns why it did.
-    async fn converse(&mut self, connection: Connection, shared: &Shared, peer: &Peer) -> io::Error {
+    /// Returns the error that broke the link.
+    async fn exchange_messages(
+        &mut self,
+        connection: Connection,
+        context: &ControlContext,
+        peer: &Peer,
+    ) -> io::Error {
         let Connection { mut reader, mut writer, .. } = connection;
-        let mut exchange = Exchange::new();
+        let mut in_flight = InFlight::new();
         let mut batch = Vec::with_capacity(BATCH);
-        let mut ping = interval(shared.timing.ping_interval());
+        let mut ping = interval(context.timing.ping_interval());
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let result = tokio::select! {
-                frame = reader.next() => frame.and_then(|frame| exchange.answered(frame, peer, shared)),
+                frame = reader.next() => frame.and_then(|frame| in_flight.on_frame(frame, peer, context)),
                 count = self.requests.recv_many(&mut batch, BATCH) => {
                     if count == 0 {
                         return closed();
                     }
-                    batch.drain(..).for_each(|(request, waiter)| exchange.ask(&request, waiter));
-                    writer.send(&mut exchange.out).await
+                    batch.drain(..).for_each(|(request, waiter)| in_flight.push_request(&request, waiter));
+                    writer.send(&mut in_flight.out).await
                 }
-                now = ping.tick() => match exchange.ping(now, shared.timing.link_timeout()) {
-                    Ok(()) => writer.send(&mut exchange.out).await,
+                now = ping.tick() => match in_flight.ping(now, context.timing.link_timeout()) {
+                    Ok(()) => writer.send(&mut in_flight.out).await,
                     Err(error) => Err(error),
                 },
             };
@@ -153,57 +162,57 @@ impl ControlQueue {
     }
 }
 
-/// Requests under way on one connection.
-struct Exchange {
+/// The outstanding requests of one connection.
+struct InFlight {
     next_id: u64,
     waiters: BTreeMap<u64, Waiter>,
-    /// When the pings went out that are not answered yet. On a long way there are several.
+    /// The send times of the outstanding pings. A distant peer can have several.
     pings: BTreeMap<u64, Instant>,
-    heard: Instant,
+    received_at: Instant,
     out: BytesMut,
 }
 
-impl Exchange {
+impl InFlight {
     fn new() -> Self {
         Self {
             next_id: 0,
             waiters: BTreeMap::new(),
             pings: BTreeMap::new(),
-            heard: Instant::now(),
+            received_at: Instant::now(),
             out: BytesMut::new(),
         }
     }
 
-    fn ask(&mut self, request: &Request, waiter: Waiter) {
+    fn push_request(&mut self, request: &Request, waiter: Waiter) {
         self.next_id += 1;
         request.put(self.next_id, &mut self.out);
         self.waiters.insert(self.next_id, waiter);
     }
 
-    fn ping(&mut self, now: Instant, patience: Duration) -> io::Result<()> {
-        if now.duration_since(self.heard) > patience {
+    fn ping(&mut self, now: Instant, link_timeout: Duration) -> io::Result<()> {
+        if now.duration_since(self.received_at) > link_timeout {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond to pings"));
         }
         self.next_id += 1;
         Request::Ping.put(self.next_id, &mut self.out);
         self.pings.insert(self.next_id, Instant::now());
-        // Waiters that timed out are forgotten here, lest a peer that never answers gathers them.
+        // Remove requests that have timed out, so that they do not accumulate if the peer never responds.
         self.waiters.retain(|_, waiter| !waiter.is_closed());
         Ok(())
     }
 
-    fn answered(&mut self, frame: Frame, peer: &Peer, shared: &Shared) -> io::Result<()> {
-        self.heard = Instant::now();
-        if let Some(asked) = self.pings.remove(&frame.id) {
+    fn on_frame(&mut self, frame: Frame, peer: &Peer, context: &ControlContext) -> io::Result<()> {
+        self.received_at = Instant::now();
+        if let Some(sent_at) = self.pings.remove(&frame.id) {
             if let Reply::Pong(theirs_micros) = Reply::get(frame)? {
-                let (at, round_trip) = (self.heard, self.heard.duration_since(asked));
-                let ours_micros = shared.wall_clock.micros();
-                peer.measured(&Measurement { at, round_trip, ours_micros, theirs_micros });
+                let (at, round_trip) = (self.received_at, self.received_at.duration_since(sent_at));
+                let ours_micros = context.wall_clock.micros();
+                peer.on_pong(&Measurement { at, round_trip, ours_micros, theirs_micros });
             }
             return Ok(());
         }
         if let Some(waiter) = self.waiters.remove(&frame.id) {
-            // Who asked may have gone.
+            // The caller may have given up.
             let _ = waiter.send(Reply::get(frame)?);
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! Opening a connection to a peer: its URLs in turn, the preface, who we are and whom we mean.
+//! The dialing side of the handshake. A connection is returned only after the peer has confirmed its cluster, member ID
+//! and epoch, and has a compatible feature level.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,14 +10,21 @@ use bytes::BytesMut;
 use futures::future::{Either, select};
 use kvorum_core::feature::MemberLevels;
 use kvorum_core::flags::HostUrl;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_state::apply::State;
+use kvorum_telemetry::metrics::Metrics;
+use kvorum_tls::Connector;
 use tokio::time::{sleep, timeout};
 
-use crate::host::PeerStream;
-use crate::shared::Shared;
-use crate::transport::PREFACE;
-use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Hello, Link, Welcome};
-use crate::transport::peer::Peer;
+use super::frame::{FrameReader, FrameWriter};
+use super::message::{Hello, Link, PREFACE, Welcome};
+use super::peer::Peer;
+use super::resolver::Names;
+use crate::host::{Host, PeerStream};
+use crate::node::exit::ExitSignals;
+use crate::node::levels::LevelStore;
+use crate::timing::Timing;
 
 /// An established connection.
 pub(crate) struct Connection {
@@ -25,29 +33,134 @@ pub(crate) struct Connection {
     pub peer_levels: MemberLevels,
 }
 
-/// Dials `peer` at its URLs in the member list, then at those that it advertised when it last dialed us.
-pub(crate) async fn dial(shared: &Arc<Shared>, peer: &Peer, link: Link) -> io::Result<Connection> {
-    let members = shared.state.members();
-    let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
-    let mut error =
-        io::Error::new(io::ErrorKind::NotFound, format!("member {} has no valid peer URL", peer.id));
-    let mut urls = dialable_urls(urls, &peer.advertised_urls());
-    // The URL that worked last goes first.
-    urls.sort_by_key(|url| peer.met_at(url.as_str()).is_none());
-    for url in &urls {
-        match dial_url(shared, peer, link, url).await {
-            Ok(connection) => return Ok(connection),
-            Err(failed) => {
-                let kind = match failed.kind() {
-                    // Like a version mismatch, a TLS rejection is logged even if the outage already was.
-                    io::ErrorKind::InvalidData if url.scheme().is_tls() => io::ErrorKind::Unsupported,
-                    kind => kind,
-                };
-                error = io::Error::new(kind, format!("{url}: {}", kvorum_tls::explain(&failed.to_string())));
+/// What this member presents in a handshake.
+#[derive(Clone)]
+pub(crate) struct Identity {
+    pub me: MemberId,
+    pub cluster: ClusterId,
+    pub epoch: Epoch,
+    pub levels: LevelStore,
+    pub peer_urls: Vec<String>,
+}
+
+pub(crate) struct Dialer {
+    pub identity: Identity,
+    pub timing: Timing,
+    pub state: State,
+    pub names: Names,
+    pub tls: Connector,
+    pub exit: Arc<ExitSignals>,
+    pub metrics: Metrics,
+    pub host: Host,
+}
+
+impl Dialer {
+    /// Dials `peer` at its URLs in the member list, then at those that it advertised in its last handshake.
+    pub(crate) async fn dial(&self, peer: &Peer, link: Link) -> io::Result<Connection> {
+        let members = self.state.members();
+        let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
+        let mut error =
+            io::Error::new(io::ErrorKind::NotFound, format!("member {} has no valid peer URL", peer.id));
+        let mut urls = dialable_urls(urls, &peer.advertised_urls());
+        // The URL that worked last goes first.
+        urls.sort_by_key(|url| peer.last_address(url.as_str()).is_none());
+        for url in &urls {
+            match self.dial_url(peer, link, url).await {
+                Ok(connection) => return Ok(connection),
+                Err(failed) => {
+                    let kind = match failed.kind() {
+                        // Like a version mismatch, a TLS rejection is logged even if the outage already was.
+                        io::ErrorKind::InvalidData if url.scheme().is_tls() => io::ErrorKind::Unsupported,
+                        kind => kind,
+                    };
+                    error =
+                        io::Error::new(kind, format!("{url}: {}", kvorum_tls::explain(&failed.to_string())));
+                }
+            }
+        }
+        Err(error)
+    }
+
+    /// Reuses the address of a live control connection, so that failover does not depend on DNS. Otherwise resolves
+    /// the URL, and tries the last known address if DNS is slow or down. A stale address is safe because the
+    /// handshake checks the member ID.
+    async fn dial_url(&self, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
+        if url.scheme().is_unix() {
+            let attempt =
+                async { self.handshake(peer, link, self.host.connect_unix(url, &self.tls).await?).await };
+            return timeout(self.timing.dial_timeout(), attempt).await?;
+        }
+        let connect = |addresses| self.connect(peer, link, url, addresses);
+        let lookup = pin!(self.names.addresses(url, self.timing.dns_timeout()));
+        let Some(last) = peer.last_address(url.as_str()) else { return connect(lookup.await?).await };
+        if peer.control.is_up() {
+            return connect(vec![last]).await;
+        }
+        let fallback = pin!(async {
+            loop {
+                sleep(self.timing.dns_fallback_delay()).await;
+                if let Ok(connection) = connect(vec![last]).await {
+                    return connection;
+                }
+            }
+        });
+        match select(lookup, fallback).await {
+            Either::Left((Err(error), _)) if error.kind() != io::ErrorKind::NotFound => {
+                connect(vec![last]).await
+            }
+            Either::Left((addresses, _)) => connect(addresses?).await,
+            Either::Right((connection, _)) => Ok(connection),
+        }
+    }
+
+    async fn connect(
+        &self,
+        peer: &Peer,
+        link: Link,
+        url: &HostUrl,
+        addresses: Vec<SocketAddr>,
+    ) -> io::Result<Connection> {
+        let attempt = async {
+            let (stream, address) = self.host.connect(url, &addresses, &self.tls, &self.timing).await?;
+            let connection = self.handshake(peer, link, stream).await?;
+            peer.set_last_address(url.as_str(), address);
+            Ok(connection)
+        };
+        timeout(self.timing.dial_timeout(), attempt).await?
+    }
+
+    async fn handshake(&self, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
+        let (reader, writer) = tokio::io::split(stream);
+        let mut reader = FrameReader::new(reader).counted_by(peer.metrics.received_bytes.clone());
+        let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
+        let mut out = BytesMut::from(PREFACE);
+        let Identity { me, cluster, epoch, levels, peer_urls } = self.identity.clone();
+        let levels = levels.get();
+        Hello { cluster: cluster.0, from: me, to: peer.id, link, epoch, levels, peer_urls }.put(&mut out);
+        writer.send(&mut out).await?;
+        let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
+        let (welcome, peer_levels) = Welcome::get(reader.next().await?)?;
+        match welcome {
+            // Kvorum 0.1 accepts every level, so the dialer checks too.
+            Welcome::Accepted if levels.is_compatible_with(peer_levels) => {
+                Ok(Connection { reader, writer, peer_levels })
+            }
+            Welcome::Accepted | Welcome::Incompatible => Err(incompatible(levels, peer_levels)),
+            Welcome::OtherCluster => refused("cluster ID mismatch"),
+            Welcome::OtherMember => refused("member ID mismatch"),
+            Welcome::OtherEpoch => {
+                self.metrics.own.other_epoch.inc();
+                let own = &self.identity.epoch;
+                refused(&format!(
+                    "the peer is not in epoch {own}: a quorum-loss recovery excluded the peer or this member"
+                ))
+            }
+            Welcome::Removed => {
+                self.exit.set_removed();
+                refused("this member has been removed from the cluster")
             }
         }
     }
-    Err(error)
 }
 
 /// Appends the advertised URLs to those in the member list. An advertised URL can neither downgrade a TLS-only member
@@ -62,86 +175,6 @@ fn dialable_urls(listed: &[String], advertised: &[String]) -> Vec<HostUrl> {
             && (allows_unix || !url.scheme().is_unix())
     });
     listed.iter().cloned().chain(others).collect()
-}
-
-/// Reuses the address of a live control connection, so that failover does not depend on DNS. Otherwise resolves
-/// the URL, and tries the last known address if DNS is slow or down. A stale address is safe because the
-/// handshake checks the member ID.
-async fn dial_url(shared: &Arc<Shared>, peer: &Peer, link: Link, url: &HostUrl) -> io::Result<Connection> {
-    if url.scheme().is_unix() {
-        let attempt =
-            async { greet(shared, peer, link, shared.host.connect_unix(url, &shared.tls).await?).await };
-        return timeout(shared.timing.dial_timeout(), attempt).await?;
-    }
-    let connect = |addresses| connect(shared, peer, link, url, addresses);
-    let lookup = pin!(shared.names.addresses(url, shared.timing.dns_timeout()));
-    let Some(last) = peer.met_at(url.as_str()) else { return connect(lookup.await?).await };
-    if peer.control.is_up() {
-        return connect(vec![last]).await;
-    }
-    let fallback = pin!(async {
-        loop {
-            sleep(shared.timing.dns_fallback_delay()).await;
-            if let Ok(connection) = connect(vec![last]).await {
-                return connection;
-            }
-        }
-    });
-    match select(lookup, fallback).await {
-        Either::Left((Err(error), _)) if error.kind() != io::ErrorKind::NotFound => connect(vec![last]).await,
-        Either::Left((addresses, _)) => connect(addresses?).await,
-        Either::Right((connection, _)) => Ok(connection),
-    }
-}
-
-async fn connect(
-    shared: &Arc<Shared>,
-    peer: &Peer,
-    link: Link,
-    url: &HostUrl,
-    addresses: Vec<SocketAddr>,
-) -> io::Result<Connection> {
-    let attempt = async {
-        let (stream, address) = shared.host.connect(url, &addresses, &shared.tls, &shared.timing).await?;
-        let connection = greet(shared, peer, link, stream).await?;
-        peer.met(url.as_str(), address);
-        Ok(connection)
-    };
-    timeout(shared.timing.dial_timeout(), attempt).await?
-}
-
-async fn greet(shared: &Arc<Shared>, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
-    let (reader, writer) = tokio::io::split(stream);
-    let mut reader = FrameReader::new(reader).counted_by(peer.metrics.received_bytes.clone());
-    let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
-    let mut greeting = BytesMut::from(PREFACE);
-    let (epoch, levels) = (shared.epoch.clone(), shared.levels.get());
-    let peer_urls = shared.peer_urls.clone();
-    Hello { cluster: shared.cluster.0, from: shared.me, to: peer.id, link, epoch, levels, peer_urls }
-        .put(&mut greeting);
-    writer.send(&mut greeting).await?;
-    let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
-    let (welcome, peer_levels) = Welcome::get(reader.next().await?)?;
-    match welcome {
-        // Kvorum 0.1 accepts every level, so the dialer checks too.
-        Welcome::Accepted if levels.is_compatible_with(peer_levels) => {
-            Ok(Connection { reader, writer, peer_levels })
-        }
-        Welcome::Accepted | Welcome::Incompatible => Err(incompatible(levels, peer_levels)),
-        Welcome::OtherCluster => refused("cluster ID mismatch"),
-        Welcome::NotMe => refused("member ID mismatch"),
-        Welcome::OtherEpoch => {
-            shared.met_other_epoch();
-            let own = &shared.epoch;
-            refused(&format!(
-                "the peer is not in epoch {own}: a quorum-loss recovery excluded the peer or this member"
-            ))
-        }
-        Welcome::Removed => {
-            shared.removed();
-            refused("this member has been removed from the cluster")
-        }
-    }
 }
 
 fn incompatible(own: MemberLevels, peer: MemberLevels) -> io::Error {

@@ -1,5 +1,5 @@
-//! The forward link: a follower's proposals to the leader, each batch in one frame, and back what
-//! the leader refused. Answers do not come this way: the follower answers when it applies.
+//! The follower's end of the forward link. It sends proposals to the leader, each at most once, and receives only
+//! refusals. The follower responds to a client when it applies the entry.
 //!
 //! A follower keeps this link up even while it has no proposals, so that it knows whether writes can reach the leader.
 
@@ -7,17 +7,19 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use kvorum_state::apply::State;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::pending::proposals::Outgoing;
-use crate::shared::Shared;
-use crate::transport::PING_LEVEL;
-use crate::transport::dial::{Connection, dial};
-use crate::transport::message::{Link, Propose, Refused, Request};
-use crate::transport::peer::Peer;
+use super::dial::{Connection, Dialer};
+use super::message::{Link, PING_LEVEL, Propose, Refused, Request};
+use super::peer::Peer;
+use crate::node::status::StatusCell;
+use crate::pending::proposals::{Outgoing, Proposals};
+use crate::timing::Timing;
 
-/// A frame ends behind the proposal that brings it here: what waited for a leader together may be more than one holds.
+/// A frame ends with the proposal that reaches this size. The proposals that waited for a leader may not fit in one
+/// frame.
 const FRAME_BYTES: usize = 1 << 20;
 
 /// The proposing end.
@@ -25,16 +27,25 @@ const FRAME_BYTES: usize = 1 << 20;
 pub(crate) struct Forward {
     batches: mpsc::UnboundedSender<Batch>,
     is_blocked: watch::Receiver<bool>,
-    wanted: Arc<Notify>,
+    dial_wanted: Arc<Notify>,
+}
+
+/// What all forward links have in common.
+pub(crate) struct ForwardContext {
+    pub timing: Timing,
+    pub dialer: Arc<Dialer>,
+    pub status: StatusCell,
+    pub state: State,
+    pub proposals: Arc<Proposals>,
 }
 
 /// The end that owns the connection.
-pub(crate) struct ForwardQueue {
+pub(crate) struct ForwardTask {
     batches: mpsc::UnboundedReceiver<Batch>,
     /// The term of the last batch that went out.
     term: u64,
     is_blocked: watch::Sender<bool>,
-    wanted: Arc<Notify>,
+    dial_wanted: Arc<Notify>,
 }
 
 /// Proposals for the leader of one term.
@@ -44,17 +55,18 @@ struct Batch {
 }
 
 impl Forward {
-    pub(crate) fn new() -> (Self, ForwardQueue) {
+    pub(crate) fn new() -> (Self, ForwardTask) {
         let (to_link, batches) = mpsc::unbounded_channel();
         let (set_blocked, is_blocked) = watch::channel(false);
-        let wanted = Arc::new(Notify::new());
-        let queue = ForwardQueue { batches, term: 0, is_blocked: set_blocked, wanted: Arc::clone(&wanted) };
-        (Self { batches: to_link, is_blocked, wanted }, queue)
+        let dial_wanted = Arc::new(Notify::new());
+        let task =
+            ForwardTask { batches, term: 0, is_blocked: set_blocked, dial_wanted: Arc::clone(&dial_wanted) };
+        (Self { batches: to_link, is_blocked, dial_wanted }, task)
     }
 
     /// Dials the peer, which has become the leader, unless the link is up.
     pub(crate) fn connect(&self) {
-        self.wanted.notify_one();
+        self.dial_wanted.notify_one();
     }
 
     /// Returns whether dialing has failed for an election timeout or longer.
@@ -67,30 +79,26 @@ impl Forward {
         let _ = self.is_blocked.clone().wait_for(|is_blocked| *is_blocked == blocked).await;
     }
 
-    /// Sends them once. What surely did not arrive is given back as refused.
-    pub(crate) fn send(&self, shared: &Shared, term: u64, proposals: Vec<Outgoing>) {
+    /// Sends the queued proposals for `term`. Those that certainly did not arrive are marked as refused.
+    pub(crate) fn send_queued(&self, table: &Proposals, term: u64) {
+        let proposals = table.take(term);
         if let Err(mpsc::error::SendError(batch)) = self.batches.send(Batch { term, proposals }) {
-            give_back(shared, &batch);
+            refuse(table, &batch);
         }
     }
 }
 
-fn give_back(shared: &Shared, batch: &Batch) {
-    shared.refused(batch.term, batch.proposals.iter().map(|outgoing| outgoing.sequence));
+fn refuse(table: &Proposals, batch: &Batch) {
+    table.mark_refused(batch.term, batch.proposals.iter().map(|outgoing| outgoing.sequence));
 }
 
-impl ForwardQueue {
-    pub(crate) fn run(mut self, shared: &Arc<Shared>, peer: &Arc<Peer>) {
-        let (for_task, peer_for_task) = (Arc::clone(shared), Arc::clone(peer));
-        peer.spawn(shared, async move { self.carry(&for_task, &peer_for_task).await });
-    }
-
+impl ForwardTask {
     /// Dials if there are proposals, if the peer leads, and after a failed dial until one succeeds.
-    async fn carry(&mut self, shared: &Arc<Shared>, peer: &Peer) {
+    pub(super) async fn run(mut self, context: Arc<ForwardContext>, peer: Arc<Peer>) {
         let mut failing_since = None;
         loop {
             let redial = async {
-                sleep(shared.timing.heartbeat).await;
+                sleep(context.timing.heartbeat).await;
                 peer.control.until(true).await;
             };
             let first = tokio::select! {
@@ -98,24 +106,25 @@ impl ForwardQueue {
                     Some(batch) => Some(batch),
                     None => return,
                 },
-                () = self.wanted.notified() => None,
-                () = redial, if failing_since.is_some() || shared.status().leader == Some(peer.id) => None,
+                () = self.dial_wanted.notified() => None,
+                () = redial, if failing_since.is_some() || context.status.get().leader == Some(peer.id) => None,
             };
             let started = Instant::now();
-            match dial(shared, peer, Link::Forward).await {
+            match context.dialer.dial(&peer, Link::Forward).await {
                 Ok(connection) => {
                     failing_since = None;
                     self.is_blocked.send_replace(false);
-                    let error = self.converse(connection, first, shared, peer).await;
+                    let error = self.exchange_messages(connection, first, &context, &peer).await;
                     tracing::debug!(peer = %peer.id, %error, "forward link closed");
-                    shared.proposals.link_lost(self.term, Instant::now());
+                    context.proposals.mark_link_lost(self.term, Instant::now());
                 }
                 Err(error) => {
                     tracing::debug!(peer = %peer.id, %error, "proposals cannot be forwarded");
                     if let Some(batch) = &first {
-                        give_back(shared, batch);
+                        refuse(&context.proposals, batch);
                     }
-                    let is_blocked = failing_since.get_or_insert(started).elapsed() >= shared.timing.election;
+                    let is_blocked =
+                        failing_since.get_or_insert(started).elapsed() >= context.timing.election;
                     // A peer that is down has already been reported.
                     if is_blocked && !self.is_blocked.send_replace(true) && peer.control.is_up() {
                         tracing::warn!(peer = %peer.id, %error, "cannot open a connection to forward writes to peer");
@@ -125,12 +134,12 @@ impl ForwardQueue {
         }
     }
 
-    /// Carries batches until the link breaks; returns why it did.
-    async fn converse(
+    /// Returns the error that broke the link.
+    async fn exchange_messages(
         &mut self,
         connection: Connection,
         first: Option<Batch>,
-        shared: &Shared,
+        context: &ForwardContext,
         peer: &Peer,
     ) -> io::Error {
         let Connection { mut reader, mut writer, .. } = connection;
@@ -138,13 +147,13 @@ impl ForwardQueue {
         // Clients may have given up while the connection was being dialed.
         let mut queued = first.or_else(|| self.batches.try_recv().ok());
         while let Some(mut batch) = queued {
-            let is_cancelled = |outgoing: &mut Outgoing| !shared.proposals.is_awaited(outgoing.sequence);
+            let is_cancelled = |outgoing: &mut Outgoing| !context.proposals.is_awaited(outgoing.sequence);
             let cancelled = batch.proposals.extract_if(.., is_cancelled).collect();
-            give_back(shared, &Batch { term: batch.term, proposals: cancelled });
+            refuse(&context.proposals, &Batch { term: batch.term, proposals: cancelled });
             self.put(&batch, &mut out);
             queued = self.batches.try_recv().ok();
         }
-        let mut ping = interval(shared.timing.ping_interval());
+        let mut ping = interval(context.timing.ping_interval());
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Counted rather than timed, so that a pause of this process is not taken for silence.
         let mut unanswered_pings = 0;
@@ -156,15 +165,15 @@ impl ForwardQueue {
                 frame = reader.next() => match frame.and_then(Refused::get) {
                     Ok(Refused { term, sequences }) => {
                         unanswered_pings = 0;
-                        shared.refused(term, sequences);
+                        context.proposals.mark_refused(term, sequences);
                     }
                     Err(error) => return error,
                 },
                 _ = ping.tick() => {
-                    if shared.timing.ping_interval() * unanswered_pings >= shared.timing.bulk_link_timeout() {
+                    if context.timing.ping_interval() * unanswered_pings >= context.timing.bulk_link_timeout() {
                         return io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond to pings");
                     }
-                    if shared.state.feature_level() >= PING_LEVEL && shared.status().leader == Some(peer.id) {
+                    if context.state.feature_level() >= PING_LEVEL && context.status.get().leader == Some(peer.id) {
                         unanswered_pings += 1;
                         Request::Ping.put(0, &mut out);
                     }

@@ -1,9 +1,9 @@
-//! Frames: the unit of everything that members say to each other.
+//! Length-prefixed frames, which carry all messages between members.
 //!
 //! ```text
 //! length u32   bytes after this field
-//! kind   u8    what the body is; see `message`
-//! id     u64   pairs an answer with its request on links that carry several at once
+//! kind   u8    the type of the body; see `message`
+//! id     u64   matches a response to its request on the control link
 //! body
 //! ```
 
@@ -15,16 +15,16 @@ use futures::FutureExt;
 use prometheus::IntCounter;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use crate::codec::bad;
+use crate::codec::invalid_data;
 use crate::host::PeerStream;
 
-/// Far above anything sent (an append is about 1 MiB, or one entry): a longer one is not a frame.
+/// Far above any valid frame, since an append holds about 1 MiB or a single entry.
 const LENGTH_MAX: usize = 1 << 30;
-const HEAD: usize = 9;
+const HEADER_BYTES: usize = 9;
 const READ_AHEAD: usize = 64 << 10;
-/// With less room than this a new buffer is taken. Not sooner: frames keep the buffer that they were cut from,
-/// so a buffer for each read would cost its whole size for every small entry that stays in memory.
-const ROOM_LEAST: usize = 4 << 10;
+/// A new buffer is allocated only below this much spare capacity. A frame keeps its whole buffer alive, so a buffer per
+/// read would waste its size on every small entry that stays in memory.
+const SPARE_BYTES_MIN: usize = 4 << 10;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
@@ -33,7 +33,7 @@ pub(crate) struct Frame {
     pub body: Bytes,
 }
 
-/// Cuts a stream of bytes into frames. Dropping a pending `next` loses nothing.
+/// Splits a byte stream into frames. Cancelling `next` loses no data.
 pub(crate) struct FrameReader<R = ReadHalf<PeerStream>> {
     from: R,
     buffer: BytesMut,
@@ -72,18 +72,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { from, buffer: BytesMut::new(), received_bytes: None }
     }
 
-    /// From now on what comes is counted.
+    /// Counts the bytes that are received from now on.
     pub(crate) fn counted_by(self, received_bytes: IntCounter) -> Self {
         Self { received_bytes: Some(received_bytes), ..self }
     }
 
-    /// The next frame.
+    /// Returns the next frame.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the other side closed, even between two frames.
+    /// `UnexpectedEof` if the peer has closed the connection, even between frames.
     pub(crate) async fn next(&mut self) -> io::Result<Frame> {
         loop {
-            if let Some(frame) = self.cut()? {
+            if let Some(frame) = self.take_buffered()? {
                 return Ok(frame);
             }
             self.fill().await?;
@@ -93,7 +93,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Like [`Self::next`], but fails with `TimedOut` if no byte arrives for `silence`.
     pub(crate) async fn next_unless_silent(&mut self, silence: Duration) -> io::Result<Frame> {
         loop {
-            if let Some(frame) = self.cut()? {
+            if let Some(frame) = self.take_buffered()? {
                 return Ok(frame);
             }
             tokio::time::timeout(silence, self.fill()).await??;
@@ -101,7 +101,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     async fn fill(&mut self) -> io::Result<()> {
-        if self.buffer.capacity() - self.buffer.len() < ROOM_LEAST {
+        if self.buffer.capacity() - self.buffer.len() < SPARE_BYTES_MIN {
             self.buffer.reserve(READ_AHEAD);
         }
         let count = self.from.read_buf(&mut self.buffer).await?;
@@ -114,14 +114,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(())
     }
 
-    /// A frame that is in the buffer already, if there is one.
-    pub(crate) fn cut(&mut self) -> io::Result<Option<Frame>> {
+    /// Returns the next frame if it is completely in the buffer.
+    fn take_buffered(&mut self) -> io::Result<Option<Frame>> {
         let Some(length) = self.buffer.first_chunk().map(|length| u32::from_le_bytes(*length) as usize)
         else {
             return Ok(None);
         };
-        if !(HEAD..=LENGTH_MAX).contains(&length) {
-            return Err(bad(format!("invalid frame length {length}: must be {HEAD} to {LENGTH_MAX} bytes")));
+        if !(HEADER_BYTES..=LENGTH_MAX).contains(&length) {
+            return Err(invalid_data(format!(
+                "invalid frame length {length}: must be {HEADER_BYTES} to {LENGTH_MAX} bytes"
+            )));
         }
         if self.buffer.len() < 4 + length {
             return Ok(None);
@@ -153,7 +155,7 @@ mod tests {
         let mut sent = BytesMut::new();
         put_frame(&mut sent, 1, 7, |body| body.put_slice(b"first"));
         put_frame(&mut sent, 2, 8, |_| {});
-        let mut bytewise = tokio_test_stream(&sent);
+        let mut bytewise = one_byte_at_a_time(&sent);
         let mut reader = FrameReader::new(&mut bytewise);
         let first = reader.next().await.unwrap();
         assert_eq!((first.kind, first.id, first.body.as_ref()), (1, 7, b"first".as_ref()));
@@ -168,8 +170,7 @@ mod tests {
         assert_eq!(reader.next().await.unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 
-    /// A reader that gives one byte at a time.
-    fn tokio_test_stream(bytes: &[u8]) -> impl AsyncRead + Unpin {
+    fn one_byte_at_a_time(bytes: &[u8]) -> impl AsyncRead + Unpin {
         let pieces: Vec<_> =
             bytes.iter().map(|byte| Ok::<_, io::Error>(Bytes::copy_from_slice(&[*byte]))).collect();
         tokio_util::io::StreamReader::new(futures::stream::iter(pieces))

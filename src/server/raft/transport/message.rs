@@ -1,7 +1,7 @@
-//! What members say to each other, and the bytes of it.
+//! The messages of the peer protocol and their encoding. Released members must still understand them.
 //!
-//! On the control link requests and answers are paired by the frame's id. On the append link answers
-//! come in the order of the requests.
+//! On the control link, the frame ID matches a response to its request. On the append link, responses keep the order of
+//! the requests.
 
 use std::io;
 
@@ -15,19 +15,23 @@ use openraft::raft::{
 };
 use prost::Message;
 
-use crate::codec;
-use crate::codec::{bad, get_u8, get_u32, get_u64};
-use crate::election::failover::Leadership;
-use crate::lease::{LeaseReply, LeaseRequest};
-use crate::transport::frame::{Frame, put_frame};
+use super::frame::{Frame, put_frame};
+use super::lease_message::{LeaseReply, LeaseRequest};
+use crate::codec::{self, get_u8, get_u32, get_u64, invalid_data};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// Which link a connection is.
+/// The first bytes of every connection between members. No HTTP request starts with them.
+pub const PREFACE: &[u8] = b"KVORUM1\n";
+
+/// The level from which the forward and snapshot links carry pings.
+pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
+
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
     /// A leader's entries to one follower.
     Append = 1,
-    /// Small messages that must never queue behind big ones: heartbeats, votes, reads, changes.
+    /// Small messages that must never queue behind large ones: heartbeats, votes, reads and membership changes.
     Control = 2,
     /// One checkpoint.
     Snapshot = 3,
@@ -42,25 +46,32 @@ pub(crate) struct Hello {
     pub from: MemberId,
     pub to: MemberId,
     pub link: Link,
-    /// Which life of the cluster the sender belongs to.
+    /// The sender's epoch, which each quorum-loss recovery changes.
     pub epoch: Epoch,
     pub levels: MemberLevels,
     /// The URLs that the sender advertises. Kvorum 0.1 sends none.
     pub peer_urls: Vec<String>,
 }
 
-/// The answer to [`Hello`].
+/// The response to [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Welcome {
     Accepted = 0,
     OtherCluster = 1,
-    NotMe = 2,
-    /// Who says hello was removed from the cluster, for ever.
+    OtherMember = 2,
+    /// The dialer has been removed from the cluster, permanently.
     Removed = 3,
-    /// The cluster was recovered: one of the two belongs to another life of it.
+    /// A quorum-loss recovery has put the two members in different epochs.
     OtherEpoch = 4,
     /// One member does not support the feature level of the other's data.
     Incompatible = 5,
+}
+
+/// A leader and its term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Leadership {
+    pub leader: MemberId,
+    pub term: u64,
 }
 
 #[derive(Debug)]
@@ -69,15 +80,14 @@ pub(crate) enum Request {
     Vote(VoteRequest<TypeConfig>),
     PreVote(VoteRequest<TypeConfig>),
     Transfer(TransferLeaderRequest<TypeConfig>),
-    /// Up to where must be applied for a read that began now? Asked by who is promised to the one asked for
-    /// this term.
+    /// Asks for the read index. The sender's latest vote is for the receiver, in this term.
     ReadIndex(u64),
-    /// Are you still promised to me for this term, and to nobody later?
-    Follows(u64),
-    /// A change of membership, as `change` encodes it.
+    /// Asks whether the receiver's latest vote is for the sender, in this term.
+    ConfirmLeader(u64),
+    /// A membership change, as JSON (see [`crate::membership::message`]).
     Change(Bytes),
-    /// Has your link to this leader broken, too?
-    Lost(Leadership),
+    /// Asks whether the receiver's link to this leader is broken too.
+    LeaderLost(Leadership),
     Lease(LeaseRequest),
     Ping,
     /// A request of this kind, from a later release.
@@ -88,23 +98,23 @@ pub(crate) enum Request {
 pub(crate) enum Reply {
     Append(StreamAppendResult<TypeConfig>),
     Vote(VoteResponse<TypeConfig>),
-    /// Whether the target took the leadership on.
+    /// Whether the target has accepted the transfer.
     Transfer(bool),
-    Follows(bool),
+    ConfirmLeader(bool),
     Lease(LeaseReply),
-    /// A client index; none when the one asked cannot say (it does not lead).
+    /// A client index, or `None` if the responder cannot confirm that it leads.
     ReadIndex(Option<u64>),
     Change(Bytes),
-    /// Whether it has, and where the log of the one asked ends.
-    Lost {
-        yes: bool,
+    /// Whether the responder has lost the leader too, and its last log ID.
+    LeaderLost {
+        is_lost: bool,
         last: Option<LogId>,
     },
-    /// What the clock of the one asked shows, in microseconds since 1970.
+    /// The responder's wall clock, in microseconds since 1970.
     Pong(i64),
     /// The vote of the receiver of a snapshot, after it was installed.
     Snapshot(Vote),
-    /// The one asked is stopping.
+    /// The responder is stopping.
     Stopped,
     /// The peer does not know the request. Kvorum 0.1 closes the connection instead, so a new request must
     /// wait for its feature level.
@@ -123,8 +133,8 @@ mod kind {
     pub(crate) const PING: u8 = 16;
     pub(crate) const SNAPSHOT: u8 = 17;
     pub(crate) const STOPPED: u8 = 18;
-    pub(crate) const LOST: u8 = 19;
-    pub(crate) const FOLLOWS: u8 = 22;
+    pub(crate) const LEADER_LOST: u8 = 19;
+    pub(crate) const CONFIRM_LEADER: u8 = 22;
     pub(crate) const UNSUPPORTED: u8 = 23;
     pub(crate) const LEASE: u8 = 24;
     pub(crate) const PROPOSE: u8 = 20;
@@ -141,7 +151,7 @@ impl Frame {
 }
 
 fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
-    Err(bad(format!("expected {wanted}, received a message of kind {}", frame.kind)))
+    Err(invalid_data(format!("expected {wanted}, received a message of kind {}", frame.kind)))
 }
 
 impl Hello {
@@ -168,14 +178,14 @@ impl Hello {
             2 => Link::Control,
             3 => Link::Snapshot,
             4 => Link::Forward,
-            other => return Err(bad(format!("link {other} is unknown; links 1 to 4 are known"))),
+            other => return Err(invalid_data(format!("link {other} is unknown; links 1 to 4 are known"))),
         };
         let epoch = get_epoch(body)?;
         Ok(Self { cluster, from, to, link, epoch, levels: get_levels(body)?, peer_urls: get_urls(body)? })
     }
 }
 
-/// One that says nothing of it is of a version that knows of no recoveries.
+/// A peer that sends no epoch predates quorum-loss recovery.
 fn get_epoch(body: &mut Bytes) -> io::Result<Epoch> {
     if body.is_empty() {
         return Ok(Epoch::default());
@@ -220,11 +230,11 @@ impl Welcome {
         let welcome = match get_u8(&mut frame.body)? {
             0 => Self::Accepted,
             1 => Self::OtherCluster,
-            2 => Self::NotMe,
+            2 => Self::OtherMember,
             3 => Self::Removed,
             4 => Self::OtherEpoch,
             5 => Self::Incompatible,
-            other => return Err(bad(format!("unknown handshake response {other}"))),
+            other => return Err(invalid_data(format!("unknown handshake response {other}"))),
         };
         Ok((welcome, get_levels(&mut frame.body)?))
     }
@@ -244,9 +254,11 @@ impl Request {
                 codec::put_optional_position(body, request.last_log_id());
             }),
             Self::ReadIndex(term) => put_frame(to, kind::READ_INDEX, id, |body| body.put_u64_le(*term)),
-            Self::Follows(term) => put_frame(to, kind::FOLLOWS, id, |body| body.put_u64_le(*term)),
+            Self::ConfirmLeader(term) => {
+                put_frame(to, kind::CONFIRM_LEADER, id, |body| body.put_u64_le(*term))
+            }
             Self::Change(change) => put_frame(to, kind::CHANGE, id, |body| body.put_slice(change)),
-            Self::Lost(lost) => put_frame(to, kind::LOST, id, |body| {
+            Self::LeaderLost(lost) => put_frame(to, kind::LEADER_LOST, id, |body| {
                 body.put_u64_le(lost.leader.0);
                 body.put_u64_le(lost.term);
             }),
@@ -269,9 +281,11 @@ impl Request {
                 Self::Transfer(TransferLeaderRequest::new(from, to, codec::get_optional_position(body)?))
             }
             kind::READ_INDEX => Self::ReadIndex(get_u64(body)?),
-            kind::FOLLOWS => Self::Follows(get_u64(body)?),
+            kind::CONFIRM_LEADER => Self::ConfirmLeader(get_u64(body)?),
             kind::CHANGE => Self::Change(frame.body),
-            kind::LOST => Self::Lost(Leadership { leader: MemberId(get_u64(body)?), term: get_u64(body)? }),
+            kind::LEADER_LOST => {
+                Self::LeaderLost(Leadership { leader: MemberId(get_u64(body)?), term: get_u64(body)? })
+            }
             kind::LEASE => Self::Lease(LeaseRequest::decode(body)?),
             kind::PING => Self::Ping,
             other => Self::Unknown(other),
@@ -293,10 +307,12 @@ impl Reply {
                 body.put_u8(u8::from(index.is_some()));
                 body.put_u64_le(index.unwrap_or(0));
             }),
-            Self::Follows(yes) => put_frame(to, kind::FOLLOWS, id, |body| body.put_u8(u8::from(*yes))),
+            Self::ConfirmLeader(is_confirmed) => {
+                put_frame(to, kind::CONFIRM_LEADER, id, |body| body.put_u8(u8::from(*is_confirmed)))
+            }
             Self::Change(outcome) => put_frame(to, kind::CHANGE, id, |body| body.put_slice(outcome)),
-            Self::Lost { yes, last } => put_frame(to, kind::LOST, id, |body| {
-                body.put_u8(u8::from(*yes));
+            Self::LeaderLost { is_lost, last } => put_frame(to, kind::LEADER_LOST, id, |body| {
+                body.put_u8(u8::from(*is_lost));
                 codec::put_optional_position(body, last.as_ref());
             }),
             Self::Lease(reply) => {
@@ -322,9 +338,11 @@ impl Reply {
                 let known = get_u8(body)? != 0;
                 Self::ReadIndex(Some(get_u64(body)?).filter(|_| known))
             }
-            kind::FOLLOWS => Self::Follows(get_u8(body)? != 0),
+            kind::CONFIRM_LEADER => Self::ConfirmLeader(get_u8(body)? != 0),
             kind::CHANGE => Self::Change(frame.body),
-            kind::LOST => Self::Lost { yes: get_u8(body)? != 0, last: codec::get_optional_position(body)? },
+            kind::LEADER_LOST => {
+                Self::LeaderLost { is_lost: get_u8(body)? != 0, last: codec::get_optional_position(body)? }
+            }
             kind::LEASE => Self::Lease(LeaseReply::decode(body)?),
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),
@@ -365,7 +383,7 @@ fn get_append(body: &mut Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> 
         (codec::get_optional_position(body)?, codec::get_optional_position(body)?);
     let count = get_u32(body)? as usize;
     if prev_log_id.is_some_and(|prev| prev.index > i64::MAX as u64) {
-        return Err(bad("the log index is out of range".into()));
+        return Err(invalid_data("the log index is out of range".into()));
     }
     let first = prev_log_id.map_or(0, |prev| prev.index + 1);
     let mut entries = Vec::with_capacity(count.min(body.len() / 12));
@@ -403,11 +421,11 @@ fn get_append_result(body: &mut Bytes) -> io::Result<StreamAppendResult<TypeConf
         MATCHING => Ok(Ok(codec::get_optional_position(body)?)),
         CONFLICT => Ok(Err(StreamAppendError::Conflict(codec::get_position(body)?))),
         HIGHER_VOTE => Ok(Err(StreamAppendError::HigherVote(codec::get_vote(body)?))),
-        other => Err(bad(format!("append result {other} is unknown; 0 to 2 are known"))),
+        other => Err(invalid_data(format!("append result {other} is unknown; 0 to 2 are known"))),
     }
 }
 
-/// Proposals of a follower for the leader of `term`, and for no other.
+/// A follower's proposals, which only the leader of `term` may append.
 pub(crate) struct Propose {
     pub term: u64,
     pub proposals: Vec<(u64, Bytes)>,
@@ -444,7 +462,7 @@ impl Propose {
     }
 }
 
-/// Proposals that the leader did not take and never will. An empty list answers a ping.
+/// Proposals that the leader has not appended and never will. An empty list is the response to a ping.
 pub(crate) struct Refused {
     pub term: u64,
     pub sequences: Vec<u64>,
@@ -469,7 +487,7 @@ impl Refused {
     }
 }
 
-/// The parts of a checkpoint under way.
+/// The frames of a snapshot transfer.
 pub(crate) enum SnapshotPart {
     Head { vote: Vote, meta: Bytes },
     Piece(Bytes),

@@ -1,17 +1,22 @@
 //! Framed connections between members, over TCP or a Unix socket, with or without TLS.
 //!
-//! A leader has three connections to each follower: **append** (entries, several frames under way),
-//! **control** (everything small: heartbeats, votes, read indexes, membership changes, pings; kept
-//! up between all members) and, when needed, **snapshot** (one checkpoint). A follower
-//! has **forward** to the leader instead of append. So a heartbeat never queues behind
-//! entries, and entries never behind a snapshot.
+//! Each kind of traffic has its own connection, called a *link*. So a heartbeat never queues behind entries, and
+//! entries never queue behind a snapshot.
+//!
+//! | Link | Dialed by | Carries |
+//! |---|---|---|
+//! | control | Every member, always | Heartbeats, votes, read indexes, membership changes, lease renewals, pings |
+//! | forward | A follower | Proposals |
+//! | append | The leader | Entries |
+//! | snapshot | The leader, when needed | One checkpoint |
 //!
 //! ```text
-//! dialler: PREFACE, Hello (cluster, who I am, whom I mean, which link, epoch, feature levels, my peer URLs)
-//! other:   Welcome (accepted | other cluster | not me | removed | other epoch | incompatible), feature levels
-//! then frames: requests from the dialler, answers to it
+//! dialer:   PREFACE, Hello (cluster ID, both member IDs, link, epoch, feature levels, peer URLs)
+//! acceptor: Welcome (accepted | other cluster | other member | removed | other epoch | incompatible), feature levels
+//! then:     requests from the dialer, and responses from the acceptor
 //! ```
 
+pub(crate) mod accept;
 pub(crate) mod control;
 pub(crate) mod dial;
 pub(crate) mod forward;
@@ -20,21 +25,6 @@ pub(crate) mod fuzz;
 pub(crate) mod lease_message;
 pub(crate) mod message;
 pub(crate) mod peer;
+pub(crate) mod peers;
 pub(crate) mod probes;
 pub(crate) mod resolver;
-
-use kvorum_core::feature::FeatureLevel;
-
-pub(crate) use crate::peer_server::{serve, write};
-pub(crate) use crate::replication::network::Network;
-pub(crate) use crate::transport::control::Control;
-pub(crate) use crate::transport::forward::Forward;
-pub use crate::transport::fuzz::reencode_frames;
-pub(crate) use crate::transport::message::{Reply, Request};
-pub use crate::transport::resolver::Names;
-
-/// The level from which the forward and snapshot links carry pings.
-pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
-
-/// The first bytes of every connection between members; no HTTP request begins like this.
-pub const PREFACE: &[u8] = b"KVORUM1\n";

@@ -1,51 +1,51 @@
-//! What the pings to one peer tell: how far away it is, and what its clock shows.
+//! Estimates a peer's round-trip time and clock offset from pings. The estimates are only reported, and never affect
+//! consensus.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Round trips are judged by spans of this length, so that a stall of some seconds is one bad span
-/// and not a distant peer.
-const SPAN: Duration = Duration::from_secs(60);
+/// Round trips are grouped in windows of this length, so that a stall of a few seconds is not mistaken for distance.
+const WINDOW: Duration = Duration::from_secs(60);
 
-/// Spans that count: what is tuned by them is not to follow every mood of a network.
-const SPANS: usize = 10;
+/// The number of windows to keep, so that timing derived from them does not follow short fluctuations.
+const WINDOWS: usize = 10;
 
-/// Measurements kept of the span that runs; more would only cost memory.
+/// Bounds the memory of the current window.
 const MEASUREMENTS_MAX: usize = 256;
 
-/// Measurements among which the one with the shortest round trip says what the clock shows.
+/// The clock offset comes from the fastest of this many recent measurements.
 const CLOCK_READINGS: usize = 16;
 
-/// How far a peer's clock is ahead of ours, as well as that can be known from here.
+/// An estimate of how far a peer's clock is ahead of this member's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockDifference {
-    /// Microseconds; negative where the peer's clock is behind.
+    /// In microseconds. It is negative if the peer's clock is behind.
     pub ahead_micros: i64,
-    /// Half of the round trip: the truth is no farther than this from `ahead_micros`.
+    /// Half the round trip, which bounds the error of `ahead_micros`.
     pub error: Duration,
 }
 
 impl ClockDifference {
-    /// How far the clocks certainly are apart.
+    /// Returns a lower bound of the distance between the clocks.
     pub fn at_least(&self) -> Duration {
         Duration::from_micros(self.ahead_micros.unsigned_abs()).saturating_sub(self.error)
     }
 }
 
-/// One answered ping.
+/// The result of one ping.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Measurement {
     pub at: Instant,
     pub round_trip: Duration,
-    /// Our clock when the answer came, and the peer's when it gave it; microseconds since 1970.
+    /// This member's clock when the response arrived, and the peer's when it responded, in microseconds since 1970.
     pub ours_micros: i64,
     pub theirs_micros: i64,
 }
 
 impl Measurement {
-    /// Takes the answer to have been given in the middle of the round trip (Cristian, 1989).
+    /// Assumes that the peer responded in the middle of the round trip (Cristian, 1989).
     fn difference(&self) -> ClockDifference {
         let half = self.round_trip / 2;
         let then = self.ours_micros.saturating_sub(i64::try_from(half.as_micros()).unwrap_or(i64::MAX));
@@ -58,10 +58,10 @@ impl Measurement {
 pub(crate) struct Probes {
     first: Option<Instant>,
     last: Option<(Instant, Duration)>,
-    /// The span that runs: when it began, and what was measured in it.
-    began: Option<Instant>,
+    /// The start of the current window, and its measurements.
+    window_start: Option<Instant>,
     measured: Vec<Duration>,
-    /// The medians of the spans before it.
+    /// The medians of the earlier windows.
     medians: VecDeque<Duration>,
     clocks: VecDeque<ClockDifference>,
 }
@@ -71,39 +71,38 @@ impl Probes {
         let Measurement { at, round_trip, .. } = *measurement;
         self.first.get_or_insert(at);
         self.last = Some((at, round_trip));
-        let began = *self.began.get_or_insert(at);
-        if at.duration_since(began) >= SPAN {
+        let window_start = *self.window_start.get_or_insert(at);
+        if at.duration_since(window_start) >= WINDOW {
             self.medians.extend(median(&mut self.measured));
             self.measured.clear();
-            self.began = Some(at);
-            keep(&mut self.medians, SPANS);
+            self.window_start = Some(at);
+            truncate_front(&mut self.medians, WINDOWS);
         }
         if self.measured.len() < MEASUREMENTS_MAX {
             self.measured.push(round_trip);
         }
         self.clocks.push_back(measurement.difference());
-        keep(&mut self.clocks, CLOCK_READINGS);
+        truncate_front(&mut self.clocks, CLOCK_READINGS);
     }
 
-    /// The latest round trip.
+    /// Returns the latest round trip.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         self.last.map(|(_, round_trip)| round_trip)
     }
 
-    /// How long what is known reaches back.
+    /// Returns the period that the measurements cover.
     pub(crate) fn measured_for(&self) -> Duration {
         let (Some(first), Some((last, _))) = (self.first, self.last) else { return Duration::ZERO };
-        last.duration_since(first).min(SPANS as u32 * SPAN)
+        last.duration_since(first).min(WINDOWS as u32 * WINDOW)
     }
 
-    /// What a round trip takes when the network is at its slowest: the greatest of the medians of
-    /// the last minutes that are over, for one slow answer is the median of a minute that has just begun. The median
-    /// of what there is while the first one runs.
+    /// Returns the highest median of the completed windows. The current window counts only if it is the first, because
+    /// one slow response can be the median of a window that has just started.
     pub(crate) fn usual_round_trip(&self) -> Option<Duration> {
         self.medians.iter().copied().max().or_else(|| median(&mut self.measured.clone()))
     }
 
-    /// By the measurement that left least room for error.
+    /// Returns the estimate with the smallest error.
     pub(crate) fn clock(&self) -> Option<ClockDifference> {
         self.clocks.iter().copied().min_by_key(|clock| clock.error)
     }
@@ -114,8 +113,8 @@ fn median(measured: &mut [Duration]) -> Option<Duration> {
     measured.get(measured.len() / 2).copied()
 }
 
-fn keep<T>(queue: &mut VecDeque<T>, most: usize) {
-    while queue.len() > most {
+fn truncate_front<T>(queue: &mut VecDeque<T>, length_max: usize) {
+    while queue.len() > length_max {
         queue.pop_front();
     }
 }
@@ -137,7 +136,7 @@ mod tests {
     fn a_stall_is_not_distance() {
         let (start, mut probes) = (Instant::now(), Probes::default());
         for second in 0..300 {
-            // One of the stalls goes on into the next minute.
+            // One stall continues into the next minute.
             let stalls = second % 60 > 40 || second == 240;
             probes.add(&measurement(start, second, if stalls { 3_000 } else { 2 }));
             assert_eq!(probes.usual_round_trip(), Some(Duration::from_millis(2)), "{second}");
@@ -168,7 +167,7 @@ mod tests {
     #[test]
     fn the_quickest_answer_tells_the_time() {
         let (start, mut probes) = (Instant::now(), Probes::default());
-        // Answered when the peer's clock showed 10 s, the way back took all of the 4 s.
+        // The peer responded at 10 s on its clock, and the response took the whole 4 s.
         let slow =
             Measurement { ours_micros: 4_000_000, theirs_micros: 10_000_000, ..measurement(start, 0, 4_000) };
         let quick =

@@ -1,4 +1,4 @@
-//! Names to addresses, anew at every dial: the addresses of Pods change while their names stay.
+//! Resolves peer URLs. Nothing is cached, because a Pod's address changes while its name stays.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -10,13 +10,13 @@ use kvorum_core::flags::HostUrl;
 
 type Resolve = dyn Fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> + Send + Sync;
 
-/// How names of members become addresses. IP literals never get here.
+/// Resolves the host names of members. It is never called for an IP address.
 #[derive(Clone)]
 pub struct Names(Arc<Resolve>);
 
 impl Names {
-    /// By asking name servers, or by a table. An error of the kind `NotFound` says that there is no such name; any other,
-    /// that nobody knows.
+    /// Creates a resolver from a lookup function. An error of the kind `NotFound` means that the name does not exist.
+    /// Any other error means that DNS is unavailable.
     pub fn by<F>(resolve: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,

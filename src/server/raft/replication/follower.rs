@@ -1,0 +1,90 @@
+//! Receives appends and heartbeats. Each one from a current leader resets the election timer, and none reaches
+//! openraft once the log has diverged from that leader's.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures::{FutureExt, StreamExt, stream};
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use tokio_util::sync::CancellationToken;
+
+use super::divergence;
+use crate::election::vote_floor::VoteFloor;
+use crate::log::Raft;
+use crate::node::election_timer::{ElectionTimer, LeaderContact};
+use crate::node::exit::ExitSignals;
+use crate::node::vote::LatestVote;
+use crate::transport::frame::{FrameReader, FrameWriter};
+use crate::transport::message::{Reply, Request};
+use crate::types::TypeConfig;
+
+pub(crate) struct Follower {
+    pub raft: Raft,
+    pub latest_vote: LatestVote,
+    pub leader_contact: LeaderContact,
+    pub election_timer: ElectionTimer,
+    pub vote_floor: VoteFloor,
+    pub exit: Arc<ExitSignals>,
+    pub stop: CancellationToken,
+}
+
+impl Follower {
+    /// Records contact with the leader, and returns whether the append or heartbeat may go to openraft.
+    fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        // openraft responds to a deposed leader with the new term.
+        if self.latest_vote.get().is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
+            return true;
+        }
+        self.leader_contact.record();
+        self.election_timer.reset();
+        self.vote_floor.raise(request.leader_commit);
+        !divergence::detect(&self.raft, &self.exit, request)
+    }
+
+    /// Serves an append link. Requests go to openraft as they arrive, and the responses keep their order.
+    pub(crate) async fn serve_appends(
+        self: &Arc<Self>,
+        reader: FrameReader,
+        mut writer: FrameWriter,
+    ) -> io::Result<()> {
+        let requests = stream::unfold((reader, Arc::clone(self)), |(mut reader, follower)| async move {
+            let request = match reader.next().await.and_then(Request::get) {
+                // openraft reads this stream in its own task, and logs an error for an append after shutdown.
+                _ if follower.stop.is_cancelled() => return None,
+                Ok(Request::Append(request)) if follower.admit(&request) => request,
+                // The connection closes after the outstanding responses have been sent.
+                Ok(_) | Err(_) => return None,
+            };
+            Some((request, (reader, follower)))
+        });
+        let mut responses = Box::pin(self.raft.stream_append(requests).fuse());
+        let mut out = BytesMut::new();
+        while let Some(response) = responses.next().await {
+            Reply::Append(response.map_err(io::Error::other)?).put(0, &mut out);
+            // Send all responses that are ready in one write.
+            while let Some(Some(response)) = responses.next().now_or_never() {
+                Reply::Append(response.map_err(io::Error::other)?).put(0, &mut out);
+            }
+            writer.send(&mut out).await?;
+        }
+        Ok(())
+    }
+
+    /// Responds to a heartbeat. Returns `None` if Raft has stopped or the log has diverged.
+    pub(crate) async fn serve_heartbeat(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Option<StreamAppendResult<TypeConfig>> {
+        if !self.admit(&request) {
+            return None;
+        }
+        let prev = request.prev_log_id;
+        let response = self.raft.append_entries(request).await.ok()?;
+        if response.is_conflict() {
+            // A heartbeat refers to an entry that this member has acknowledged.
+            self.vote_floor.raise(Some(prev?));
+        }
+        Some(response.into_stream_result(prev, prev))
+    }
+}

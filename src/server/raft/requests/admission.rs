@@ -1,0 +1,64 @@
+//! The checks that a command passes before it is proposed. A command that fails them never enters the log.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_state::apply::{Command, State};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::codec::{self, invalid_data};
+use crate::error::Error;
+use crate::log::{Raft, RaftExt};
+use crate::membership::feature_level::LevelNegotiation;
+use crate::pending::applied::AppliedIndex;
+use crate::resources::capacity::CapacityCheck;
+use crate::resources::flow_control::FlowControl;
+use crate::resources::wal_pressure::WalPressure;
+
+/// As in etcd, proposals are refused while more than this many committed entries are not applied.
+const BACKLOG_MAX: u64 = 5000;
+
+pub(crate) struct Admission {
+    pub raft: Raft,
+    pub state: State,
+    pub applied: Arc<AppliedIndex>,
+    pub negotiation: Arc<LevelNegotiation>,
+    pub flow_control: FlowControl,
+    pub capacity: Arc<CapacityCheck>,
+    pub wal_pressure: Arc<WalPressure>,
+}
+
+impl Admission {
+    /// Checks the feature level and this member's resources. The permit must be held until the proposal completes.
+    pub(crate) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        if command.feature_level() > self.state.feature_level() {
+            // A new or restarted cluster may be about to reach the level.
+            Box::pin(self.negotiation.wait_until_settled()).await;
+            self.negotiation.require(command)?;
+        }
+        let permit = self.flow_control.admit(command).await?;
+        if command.may_put() {
+            self.capacity.admit_put().await?;
+        }
+        self.wal_pressure.admit(command)?;
+        if self.raft.committed_index() > self.applied.index() + BACKLOG_MAX {
+            return Err(Error::TooManyRequests);
+        }
+        Ok(permit)
+    }
+
+    /// Checks that every member can apply a forwarded proposal. A committed entry that they cannot apply would stop
+    /// all of them, and again at each restart.
+    pub(super) fn check_forwarded(&self, proposal: &Bytes) -> io::Result<()> {
+        let command = codec::forwarded_envelope(proposal)?.command;
+        if command.puts_empty_key() {
+            return Err(invalid_data("the proposal puts an empty key".into()));
+        }
+        self.negotiation
+            .require(&command)
+            .and_then(|()| self.wal_pressure.admit(&command))
+            .and_then(|()| self.flow_control.check_wal_backlog(proposal.len()))
+            .map_err(io::Error::other)
+    }
+}

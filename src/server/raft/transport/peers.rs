@@ -1,0 +1,111 @@
+//! The set of peers: every other member of the effective membership. A peer's links run until it leaves the set.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvorum_core::membership::Member;
+use kvorum_core::types::MemberId;
+use kvorum_telemetry::metrics::Metrics;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::control::{Control, ControlContext};
+use super::forward::{Forward, ForwardContext};
+use super::peer::{Peer, PeerState};
+use crate::node::tasks::Tasks;
+use crate::types::Membership;
+
+pub(crate) struct Peers {
+    me: MemberId,
+    open: Mutex<BTreeMap<MemberId, OpenPeer>>,
+    control: Arc<ControlContext>,
+    forward: Arc<ForwardContext>,
+    tasks: Tasks,
+    metrics: Metrics,
+}
+
+struct OpenPeer {
+    peer: Arc<Peer>,
+    /// Stops the tasks of its links.
+    close: CancellationToken,
+}
+
+impl Peers {
+    pub(crate) fn new(
+        me: MemberId,
+        control: ControlContext,
+        forward: ForwardContext,
+        tasks: Tasks,
+        metrics: Metrics,
+    ) -> Self {
+        Self {
+            me,
+            open: Mutex::default(),
+            control: Arc::new(control),
+            forward: Arc::new(forward),
+            tasks,
+            metrics,
+        }
+    }
+
+    fn open_peer(&self, member: &Member) -> OpenPeer {
+        let (control, control_task) = Control::new();
+        let (forward, forward_task) = Forward::new();
+        let peer =
+            Arc::new(Peer::new(member, control, forward, self.metrics.network.peer(self.me, member.id)));
+        let tasks = self.tasks.child();
+        tasks.spawn(control_task.run(Arc::clone(&self.control), Arc::clone(&peer)));
+        tasks.spawn(forward_task.run(Arc::clone(&self.forward), Arc::clone(&peer)));
+        OpenPeer { peer, close: tasks.stop }
+    }
+
+    pub(crate) fn get_or_open(&self, member: &Member) -> Arc<Peer> {
+        Arc::clone(&self.open.lock().entry(member.id).or_insert_with(|| self.open_peer(member)).peer)
+    }
+
+    pub(crate) fn get(&self, id: MemberId) -> Option<Arc<Peer>> {
+        self.open.lock().get(&id).map(|open| Arc::clone(&open.peer))
+    }
+
+    /// Stops holding back the next commit notice for a follower, because its own clients are waiting.
+    pub(crate) fn expedite_commit(&self, id: MemberId) {
+        if let Some(open) = self.open.lock().get(&id) {
+            open.peer.commit_wanted.notify_one();
+        }
+    }
+
+    /// Closes the links to members that have left, and opens links to new ones.
+    pub(crate) fn update(&self, membership: &Membership) {
+        let mut open = self.open.lock();
+        for (_, removed) in open.extract_if(.., |id, _| membership.get_node(id).is_none()) {
+            removed.close.cancel();
+        }
+        for (id, member) in membership.nodes().filter(|(id, _)| **id != self.me) {
+            open.entry(*id).or_insert_with(|| self.open_peer(member));
+        }
+    }
+
+    pub(crate) fn close(&self) {
+        std::mem::take(&mut *self.open.lock()).values().for_each(|open| open.close.cancel());
+    }
+
+    /// Returns the state of each peer, ordered by ID.
+    pub(crate) fn states(&self) -> Vec<PeerState> {
+        self.open.lock().values().map(|open| open.peer.state()).collect()
+    }
+
+    /// Returns whether the control link to `id` has been up since before `since`.
+    pub(crate) fn is_connected_since(&self, id: MemberId, since: Instant) -> bool {
+        let active_since = self.get(id).and_then(|peer| peer.state().active_since);
+        active_since.is_some_and(|active| active < since.into_std())
+    }
+
+    /// Returns whether a majority of all members, counting this one, has been connected since before `since`.
+    pub(crate) fn is_quorum_connected_since(&self, since: Instant) -> bool {
+        let ids: Vec<_> = self.open.lock().keys().copied().collect();
+        let connected = ids.iter().filter(|id| self.is_connected_since(**id, since)).count();
+        let members = ids.len() + 1;
+        connected + 1 > members / 2
+    }
+}

@@ -1,0 +1,166 @@
+//! The import graph of the Raft crate: its parts form layers, and no cycle has more than a few files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::source::{self, Source};
+
+const CRATE: &str = "server/raft/";
+const CYCLE_FILES_MAX: usize = 5;
+
+/// The crate's top-level modules. Each may import only those before it.
+const LAYERS: &[&str] = &[
+    "error",
+    "timing",
+    "types",
+    "codec",
+    "host",
+    "node",
+    "pending",
+    "transport",
+    "lease",
+    "resources",
+    "log",
+    "election",
+    "replication",
+    "membership",
+    "requests",
+    "recovery",
+    "monitor",
+    "peer_server",
+    "handle",
+    "import_queue",
+    "start",
+];
+
+/// A module path below the crate root, such as `["log", "store"]`.
+type Module = Vec<String>;
+type Graph = BTreeMap<Module, BTreeSet<Module>>;
+
+fn module_of(file: &Source) -> Module {
+    let path = file.path.trim_start_matches(CRATE).trim_end_matches(".rs");
+    path.split('/').filter(|part| !["lib", "mod"].contains(part)).map(str::to_owned).collect()
+}
+
+/// Returns every path in the code, with `a::{b, c}` expanded to `a::b` and `a::c`.
+fn paths(code: &str) -> Vec<Module> {
+    let (mut found, mut groups, mut path) = (Vec::new(), Vec::<Module>::new(), Module::new());
+    let mut rest = code.trim_start();
+    while let Some(first) = rest.chars().next() {
+        let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
+        let (token, after) = rest.split_at(if word > 0 { word } else { first.len_utf8() });
+        rest = after.trim_start();
+        if word > 0 {
+            path.push(token.to_owned());
+            if let Some(after) = rest.strip_prefix("::") {
+                rest = after;
+                continue;
+            }
+        }
+        if token == "{" {
+            groups.push(path.clone());
+        } else if token == "}" {
+            groups.pop();
+        } else if !path.is_empty() {
+            found.push([groups.concat(), path.clone()].concat());
+        }
+        path.clear();
+    }
+    found.retain(|path| path.len() > 1);
+    found
+}
+
+/// Returns the file that `path` refers to from `module`, unless it is outside the crate. An item that the crate root
+/// re-exports counts as an import of the root.
+fn resolve(module: &Module, path: &[String], modules: &BTreeSet<Module>) -> Option<Module> {
+    let mut target = module.clone();
+    let is_child = modules.contains(&[module.as_slice(), &path[..1]].concat());
+    if !is_child && !["crate", "super", "self"].contains(&path[0].as_str()) {
+        return None;
+    }
+    for part in path {
+        match part.as_str() {
+            "crate" => target.clear(),
+            "super" => drop(target.pop()),
+            "self" => {}
+            _ => target.push(part.clone()),
+        }
+    }
+    (0..=target.len()).rev().map(|length| target[..length].to_vec()).find(|prefix| modules.contains(prefix))
+}
+
+fn graph(files: &[Source]) -> Graph {
+    let modules: BTreeSet<_> = files.iter().map(module_of).collect();
+    let imports = |file: &Source| {
+        let (module, paths) = (module_of(file), paths(&file.code.join("\n")));
+        let targets = paths.iter().filter_map(|path| resolve(&module, path, &modules)).collect();
+        (module, targets)
+    };
+    files.iter().map(imports).collect()
+}
+
+fn raft_graph() -> Graph {
+    let mut files = source::all();
+    files.retain(|file| file.path.starts_with(CRATE) && !file.path.contains("/base2histogram/"));
+    graph(&files)
+}
+
+fn reachable<'a>(graph: &'a Graph, from: &'a Module) -> BTreeSet<&'a Module> {
+    let (mut seen, mut stack) = (BTreeSet::from([from]), vec![from]);
+    while let Some(module) = stack.pop() {
+        stack.extend(graph[module].iter().filter(|next| seen.insert(*next)));
+    }
+    seen
+}
+
+/// Returns the largest set of files that all import each other, directly or not.
+fn largest_cycle(graph: &Graph) -> Vec<String> {
+    let reach: BTreeMap<_, _> = graph.keys().map(|module| (module, reachable(graph, module))).collect();
+    let cycle = |module| {
+        reach[module]
+            .iter()
+            .filter(|other| reach[*other].contains(module))
+            .map(|other| other.join("::"))
+            .collect()
+    };
+    graph.keys().map(cycle).max_by_key(Vec::len).unwrap_or_default()
+}
+
+#[test]
+fn the_raft_crate_has_no_large_import_cycle() {
+    let cycle = largest_cycle(&raft_graph());
+    assert!(!cycle.is_empty(), "no file matches src/{CRATE}");
+    assert!(cycle.len() <= CYCLE_FILES_MAX, "more than {CYCLE_FILES_MAX} files import each other: {cycle:?}");
+}
+
+#[test]
+fn the_parts_of_the_raft_crate_import_only_lower_layers() {
+    let layer = |module: &Module| match module.first() {
+        Some(top) => {
+            LAYERS.iter().position(|layer| layer == top).unwrap_or_else(|| panic!("add {top} to LAYERS"))
+        }
+        None => LAYERS.len(),
+    };
+    let mut upward = Vec::new();
+    for (module, imports) in &raft_graph() {
+        let own = layer(module);
+        let above = imports.iter().filter(|import| layer(import) > own);
+        upward.extend(
+            above.map(|import| format!("{} imports crate::{}", module.join("::"), import.join("::"))),
+        );
+    }
+    assert!(upward.is_empty(), "\n{}", upward.join("\n"));
+}
+
+#[test]
+fn a_cycle_is_found_through_every_form_of_import() {
+    let files = [
+        ("lib.rs", "mod a;\npub use a::One;"),
+        ("a/mod.rs", "pub use self::b::One;"),
+        ("a/b.rs", "use super::{\n    c::{self, Two},\n};"),
+        ("a/c.rs", "fn f() { if true { crate::d::g::<u8>() } }"),
+        ("d.rs", "use crate::{One, e};"),
+        ("e.rs", "// crate::d\nuse std::d;\nconst S: &str = \"crate::d\";"),
+    ];
+    let files = files.map(|(path, text)| Source::new(format!("{CRATE}{path}"), text.into()));
+    assert_eq!(largest_cycle(&graph(&files)), ["", "a", "a::b", "a::c", "d"]);
+}
