@@ -35,9 +35,14 @@ impl Campaigner {
         // As in etcd, the first election after a start comes early.
         let first_deadline = Instant::now() + timeout / 2;
         let mut has_campaigned_alone = false;
+        let mut term = metrics.borrow_watched().vote.leader_id.term;
         loop {
             let (is_leader, is_sole_voter) = {
                 let metrics = metrics.borrow_watched();
+                // A member with a long timeout would otherwise lose every election, and never draw another.
+                if std::mem::replace(&mut term, metrics.vote.leader_id.term) != term {
+                    timeout = random_timeout();
+                }
                 (metrics.state == ServerState::Leader, metrics.membership_config.voter_ids().eq([me]))
             };
             let deadline = timer.started().map_or(first_deadline, |started| started + timeout);

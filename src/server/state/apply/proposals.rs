@@ -4,7 +4,7 @@
 //! still on its way. The second must change nothing, on any member. Each origin counts its proposals upwards from a
 //! random number at each start, so what an origin proposes falls into a few *runs* of neighbouring numbers.
 //! Of each run the last [`WINDOW`] numbers are remembered one by one; a number before them counts as applied,
-//! which is safe because an origin sends none that is so far behind what it has sent (`raft::proposals`).
+//! which is safe because an origin sends none that is so far behind what it has sent (`raft::pending::proposals`).
 
 use std::collections::BTreeMap;
 

@@ -33,7 +33,6 @@ pub enum Reclaim {
     /// Segments that are at least one eighth garbage, for when space is low.
     Eager,
     /// Like `Eager`, and also chunks whose heads are one eighth garbage, for when memory is low.
-    #[doc(hidden)]
     Memory,
     /// Segments below this ID that have any garbage.
     AllBelow(u64),

@@ -5,10 +5,12 @@
 
 use super::op::Event;
 
+type OnOmitted = dyn Fn(&[Event]) + Send + Sync;
+
 /// The memory that the events of one write may take.
 pub(super) struct EventLimit {
     pub(super) bytes: usize,
-    pub(super) on_omitted: Box<dyn Fn(&[Event]) + Send + Sync>,
+    pub(super) on_omitted: Box<OnOmitted>,
 }
 
 #[derive(Default)]
