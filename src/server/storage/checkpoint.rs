@@ -180,7 +180,7 @@ impl Checkpoints {
     fn begin(&self, position: Position, suffix: &str) -> io::Result<CheckpointWriter> {
         // The same one may come a second time while the first is still being made durable.
         let temporary =
-            self.folder.join(format!("{}.{:08x}.{suffix}", name(position), rand::random::<u32>()));
+            self.folder.join(format!("{}.{:08x}.{suffix}", name(position), self.fs.nonce() >> 32));
         let file = self.fs.create(&temporary)?;
         let home = self.clone();
         let buffer = Vec::with_capacity(BUFFER_BYTES);

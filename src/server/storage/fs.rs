@@ -26,6 +26,11 @@ pub trait Fs: Send + Sync {
     fn space(&self, _folder: &Path) -> io::Result<Space> {
         Ok(Space { total: u64::MAX, free: u64::MAX })
     }
+    /// Returns a random number for a file name or a salt. A simulation draws it from its seed.
+    #[doc(hidden)]
+    fn nonce(&self) -> u64 {
+        rand::random()
+    }
 }
 
 /// Of a disk, in bytes.

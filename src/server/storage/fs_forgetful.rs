@@ -87,6 +87,11 @@ impl Forgetful {
         }
     }
 
+    /// Returns the number of pages that have been written but not synced.
+    pub fn unsynced_pages(&self) -> usize {
+        self.0.lock().now.values().map(|file| file.bytes.lock().written.len()).sum()
+    }
+
     pub fn counts(&self) -> Counts {
         self.0.lock().counts
     }

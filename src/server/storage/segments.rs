@@ -277,7 +277,7 @@ impl Segments {
     fn start_segment(&self, writer: &mut Writer) -> io::Result<Arc<Segment>> {
         self.sync_active(writer)?;
         // IDs ascend. The random half keeps an old checkpoint from matching a new file after a restart.
-        let id = ((writer.last_id >> 32) + 1) << 32 | u64::from(rand::random::<u32>());
+        let id = ((writer.last_id >> 32) + 1) << 32 | (self.directory.fs.nonce() >> 32);
         let directory = Arc::clone(&self.directory);
         let file = directory.fs.create(&directory.segment_path(id))?;
         directory.fs.sync_folder(&directory.path)?;

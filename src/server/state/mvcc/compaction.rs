@@ -92,6 +92,12 @@ impl Store {
         }
     }
 
+    /// Takes one step of [`Store::trim_until_closed`] without blocking. Returns whether there was work.
+    #[doc(hidden)]
+    pub fn trim_once(&self) -> bool {
+        self.trim_step() == Step::Worked
+    }
+
     /// Carries out the oldest compaction by one chunk.
     fn trim_step(&self) -> Step {
         let _one_at_a_time = self.trimming();

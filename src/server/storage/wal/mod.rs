@@ -18,6 +18,7 @@
 //! segments can go. Indexes here are openraft's: the first entry is 0.
 
 mod index;
+mod queue;
 mod recovery;
 mod replace;
 mod salvage;
@@ -37,8 +38,11 @@ use parking_lot::Mutex;
 
 use self::index::Index;
 #[doc(hidden)]
+pub use self::queue::Batcher;
+use self::queue::Queue;
+#[doc(hidden)]
 pub use self::segment::stored_bytes;
-use self::writer::Queue;
+use self::writer::Writer;
 use super::fs::{Disk, Fs, Space};
 use super::{Ballast, UnsupportedVersion};
 
@@ -225,22 +229,52 @@ impl Wal {
 
     #[doc(hidden)]
     pub fn open_on(fs: Arc<dyn Fs>, folder: &Path, options: Options) -> Result<(Self, Recovered), Error> {
-        let mut scan = recovery::scan(&*fs, folder)?;
-        scan.index.set_tail_bytes_max(options.tail_bytes);
-        let recovered = scan.index.recovered();
+        let (scan, recovered) = Self::scan(&*fs, folder, &options)?;
         let io_error = |source| Error::Io { folder: folder.to_owned(), source };
         Ok((Self::start(fs, folder, options, scan).map_err(io_error)?, recovered))
     }
 
+    /// Like [`Wal::open_on`], but without a thread. `on_push` is called when the [`Batcher`] has new work.
+    #[doc(hidden)]
+    pub fn open_without_thread(
+        fs: Arc<dyn Fs>,
+        folder: &Path,
+        options: Options,
+        on_push: impl Fn() + Send + Sync + 'static,
+    ) -> io::Result<(Self, Recovered, Batcher)> {
+        let (scan, recovered) = Self::scan(&*fs, folder, &options)?;
+        let connect = |writer| Ok(Queue::new(writer, Some(Box::new(on_push))));
+        let (wal, batcher) = Self::start_with(fs, folder, options, scan, connect)?;
+        Ok((wal, recovered, batcher))
+    }
+
+    fn scan(fs: &dyn Fs, folder: &Path, options: &Options) -> Result<(recovery::Scan, Recovered), Error> {
+        let mut scan = recovery::scan(fs, folder)?;
+        scan.index.set_tail_bytes_max(options.tail_bytes);
+        let recovered = scan.index.recovered();
+        Ok((scan, recovered))
+    }
+
     /// Starts the writer thread.
     fn start(fs: Arc<dyn Fs>, directory: &Path, options: Options, scan: recovery::Scan) -> io::Result<Self> {
+        let connect = |writer| Ok((Queue::with_thread(writer)?, ()));
+        Ok(Self::start_with(fs, directory, options, scan, connect)?.0)
+    }
+
+    fn start_with<T>(
+        fs: Arc<dyn Fs>,
+        directory: &Path,
+        options: Options,
+        scan: recovery::Scan,
+        connect: impl FnOnce(Writer) -> io::Result<(Queue, T)>,
+    ) -> io::Result<(Self, T)> {
         // Some file systems report no size.
         let volume_bytes = fs.space(directory).ok().map(|space| space.total).filter(|total| *total > 0);
         let budget_bytes = (volume_bytes.unwrap_or(u64::MAX) / 2).clamp(BUDGET_BYTES_MIN, BUDGET_BYTES_MAX);
         // Space is freed a whole segment at a time.
         let options = Options { segment_bytes: options.segment_bytes.min(budget_bytes / 16), ..options };
         let index = Arc::new(Mutex::new(scan.index));
-        let queue = Queue::start(
+        let writer = Writer::open(
             Arc::clone(&fs),
             directory,
             options,
@@ -248,7 +282,8 @@ impl Wal {
             scan.spares,
             Arc::clone(&index),
         )?;
-        Ok(Self { index, queue: Arc::new(queue), fs, directory: directory.into(), budget_bytes })
+        let (queue, other_end) = connect(writer)?;
+        Ok((Self { index, queue: Arc::new(queue), fs, directory: directory.into(), budget_bytes }, other_end))
     }
 
     /// Puts a log that holds these records in the place of the one in `folder`, on which no log may be open; durable
@@ -357,7 +392,7 @@ impl Wal {
         match writer {
             Some(mut writer) => {
                 drop(index);
-                writer.carry_out(vec![job]);
+                writer.write_jobs(vec![job]);
             }
             None => self.queue.push(job),
         }

@@ -1,14 +1,13 @@
-//! The writer and its thread: drains the queue, writes one batch, syncs once, answers all.
+//! Writes batches of records to the WAL's segments, and creates and recycles the segments.
+//!
+//! A job's callback reports success only after its records are synced. After any error, every later job fails.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::index::{Index, Segment};
 use super::segment::{Header, Place};
@@ -16,19 +15,13 @@ use super::{Options, Record};
 use crate::Ballast;
 use crate::fs::{File, Fs};
 
-/// Zeros are written ahead of the data, so that a sync does not have to grow the file: as much again as there is, and
-/// no more than this. Whoever has little to write starts sooner.
+/// Zeros are written ahead of the data, so that a sync does not have to grow the file. The amount doubles with the
+/// segment's size, within these limits.
 const AHEAD_BYTES_MAX: u64 = 4 << 20;
 const AHEAD_BYTES_MIN: u64 = 64 << 10;
-/// A batch takes in no more than this, so that its sync does not take long.
-const BATCH_BYTES_MAX: usize = 8 << 20;
-/// Purged segments kept for use again.
+/// Purged segments that are kept for reuse.
 const SPARES_MAX: usize = 2;
-/// How long a record that nobody waits for may stay in memory alone.
-const LAZY_MAX: Duration = Duration::from_millis(20);
-const LAZY_JOBS_MAX: usize = 64;
-/// A disk that took no longer than this for its last sync is waited for by whoever may: a tenth of the usual
-/// heartbeat interval.
+/// A caller may sync on its own thread if the last sync took at most this: a tenth of the default heartbeat interval.
 const QUICK_MAX: Duration = Duration::from_millis(10);
 const SUFFIX: &str = ".log";
 const SPARE_SUFFIX: &str = ".spare";
@@ -41,79 +34,13 @@ pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 pub(super) struct Job {
     pub(super) records: Vec<Record>,
-    /// `None`: nobody waits, so no sync is owed.
+    /// A job without a callback needs no sync.
     pub(super) done: Option<Done>,
 }
 
-/// The way to the writer. Dropping it writes what is queued, then ends the thread.
-pub(super) struct Queue {
-    sender: Option<Sender<Job>>,
-    thread: Option<JoinHandle<()>>,
-    writer: Arc<Mutex<Writer>>,
-    /// Jobs that have been pushed and not been carried out.
-    waiting: Arc<AtomicUsize>,
-}
-
-impl Queue {
-    pub(super) fn start(
-        fs: Arc<dyn Fs>,
-        folder: &Path,
-        options: Options,
-        next_sequence: u64,
-        spares: Vec<PathBuf>,
-        index: Arc<Mutex<Index>>,
-    ) -> io::Result<Self> {
-        let (sender, jobs) = channel();
-        let mut writer = Writer {
-            fs,
-            folder: folder.to_owned(),
-            options,
-            index,
-            spares,
-            next_sequence,
-            current: None,
-            durable: Place::default(),
-            written: Newest::default(),
-            last_sync: Duration::MAX,
-            failed: None,
-        };
-        writer.index.lock().state().iter().for_each(|record| writer.written.note(record));
-        writer.begin_segment()?;
-        let (writer, waiting) = (Arc::new(Mutex::new(writer)), Arc::new(AtomicUsize::new(0)));
-        let (shared, counted) = (Arc::clone(&writer), Arc::clone(&waiting));
-        let run = move || run(&jobs, &shared, &counted);
-        let thread = std::thread::Builder::new().name("wal".to_owned()).spawn(run)?;
-        Ok(Self { sender: Some(sender), thread: Some(thread), writer, waiting })
-    }
-
-    /// The writer, if nobody else is to be served before, its disk was quick the last time, and it has room
-    /// for so much without further ado. Who asks is to keep others from pushing until it has noted its own.
-    pub(super) fn idle_writer(&self, records: &[Record]) -> Option<MutexGuard<'_, Writer>> {
-        let writer = self.writer.try_lock()?;
-        let is_idle = self.waiting.load(Ordering::Acquire) == 0;
-        (is_idle && writer.last_sync <= QUICK_MAX && writer.has_room_for(records)).then_some(writer)
-    }
-
-    pub(super) fn push(&self, job: Job) {
-        self.waiting.fetch_add(1, Ordering::AcqRel);
-        let sender = self.sender.as_ref().expect("open until dropped");
-        if let Err(refused) = sender.send(job)
-            && let Some(done) = refused.0.done
-        {
-            done(Err(io::Error::other("the WAL writer has stopped")));
-        }
-    }
-}
-
-impl Drop for Queue {
-    fn drop(&mut self) {
-        drop(self.sender.take());
-        if let Some(thread) = self.thread.take()
-            && thread.thread().id() != std::thread::current().id()
-        {
-            // A panic of the writer has already been reported by its own thread.
-            let _ = thread.join();
-        }
+impl Job {
+    pub(super) fn size_bytes(&self) -> usize {
+        self.records.iter().map(record_bytes).sum()
     }
 }
 
@@ -130,6 +57,7 @@ pub(super) struct Writer {
     /// Memory is ahead of it by what is queued.
     written: Newest,
     last_sync: Duration,
+    simulated_sync: Option<Duration>,
     /// The error that stopped the log for good.
     failed: Option<(io::ErrorKind, String)>,
 }
@@ -174,41 +102,46 @@ impl Newest {
     }
 }
 
-/// The thread, until the queue ends.
-fn run(jobs: &Receiver<Job>, writer: &Mutex<Writer>, waiting: &AtomicUsize) {
-    let carry_out = |jobs: Vec<Job>| {
-        let count = jobs.len();
-        writer.lock().carry_out(jobs);
-        waiting.fetch_sub(count, Ordering::AcqRel);
-    };
-    // Jobs that nobody waits for ride along with the next batch.
-    let mut held: Vec<Job> = Vec::new();
-    loop {
-        let next = if held.is_empty() {
-            jobs.recv().map_err(|_| RecvTimeoutError::Disconnected)
-        } else {
-            jobs.recv_timeout(LAZY_MAX)
-        };
-        match next {
-            Ok(job) if job.done.is_none() && held.len() < LAZY_JOBS_MAX => held.push(job),
-            Ok(job) => {
-                held.push(job);
-                drain(jobs, &mut held);
-                carry_out(std::mem::take(&mut held));
-            }
-            Err(RecvTimeoutError::Timeout) => carry_out(std::mem::take(&mut held)),
-            Err(RecvTimeoutError::Disconnected) => {
-                if !held.is_empty() {
-                    carry_out(held);
-                }
-                return;
-            }
-        }
-    }
-}
-
 impl Writer {
-    pub(super) fn carry_out(&mut self, jobs: Vec<Job>) {
+    /// Creates the segment `next_sequence`.
+    pub(super) fn open(
+        fs: Arc<dyn Fs>,
+        folder: &Path,
+        options: Options,
+        next_sequence: u64,
+        spares: Vec<PathBuf>,
+        index: Arc<Mutex<Index>>,
+    ) -> io::Result<Self> {
+        let mut writer = Writer {
+            fs,
+            folder: folder.to_owned(),
+            options,
+            index,
+            spares,
+            next_sequence,
+            current: None,
+            durable: Place::default(),
+            written: Newest::default(),
+            last_sync: Duration::MAX,
+            simulated_sync: None,
+            failed: None,
+        };
+        writer.index.lock().state().iter().for_each(|record| writer.written.note(record));
+        writer.begin_segment()?;
+        Ok(writer)
+    }
+
+    pub(super) fn set_sync_time(&mut self, time: Duration) {
+        self.simulated_sync = Some(time);
+    }
+
+    /// Returns whether the last sync was quick, and the records need neither a new segment nor new blocks.
+    pub(super) fn is_quick_for(&self, records: &[Record]) -> bool {
+        self.simulated_sync.unwrap_or(self.last_sync) <= QUICK_MAX && self.has_room_for(records)
+    }
+
+    /// Writes the jobs as one batch, and runs their callbacks.
+    pub(super) fn write_jobs(&mut self, jobs: Vec<Job>) {
         if self.failed.is_none()
             && let Err(error) = self.write(&jobs)
         {
@@ -228,7 +161,8 @@ impl Writer {
         let current = self.current.as_mut().expect("a segment is open");
         let header = current.segment.header;
         let base = current.offset;
-        let mut batch = Vec::with_capacity(jobs.iter().map(size_bytes).sum::<usize>() + BATCH_HEAD_BYTES);
+        let mut batch =
+            Vec::with_capacity(jobs.iter().map(Job::size_bytes).sum::<usize>() + BATCH_HEAD_BYTES);
         let mut places = Vec::new();
         header.push_batch(&mut batch, base, self.durable);
         for record in jobs.iter().flat_map(|job| &job.records) {
@@ -371,7 +305,7 @@ impl Writer {
     /// have been written: newer ones may speak of entries that are queued behind this, and are lost
     /// in a crash. It gets its name only when all of that is durable, so a segment with a bad header is corrupt.
     fn begin_segment(&mut self) -> io::Result<()> {
-        let header = Header { sequence: self.next_sequence, salt: rand::random() };
+        let header = Header { sequence: self.next_sequence, salt: self.fs.nonce() };
         let path = self.folder.join(file_name(header.sequence));
         let (unnamed, file, filled) =
             self.retry_if_full(1, |writer, _| writer.blank_file(header.sequence))?;
@@ -429,10 +363,6 @@ pub(super) fn file_name(sequence: u64) -> String {
 /// No batch begins with more.
 const BATCH_HEAD_BYTES: usize = 64;
 
-fn size_bytes(job: &Job) -> usize {
-    job.records.iter().map(record_bytes).sum()
-}
-
 /// What the record takes at most.
 fn record_bytes(record: &Record) -> usize {
     let payload = match record {
@@ -443,17 +373,6 @@ fn record_bytes(record: &Record) -> usize {
         Record::TruncateAfter(_) => 0,
     };
     payload + 40
-}
-
-/// Takes in what else is queued, up to a batch's size.
-fn drain(jobs: &Receiver<Job>, batch: &mut Vec<Job>) {
-    let mut bytes: usize = batch.iter().map(size_bytes).sum();
-    while bytes < BATCH_BYTES_MAX
-        && let Ok(job) = jobs.try_recv()
-    {
-        bytes += size_bytes(&job);
-        batch.push(job);
-    }
 }
 
 /// The files of a log's folder.
