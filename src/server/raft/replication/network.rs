@@ -99,6 +99,11 @@ async fn heartbeat(
     request: AppendEntriesRequest<TypeConfig>,
     option: RPCOption,
 ) -> AppendResult {
+    // An old control connection can outlive a firewall change. Heartbeats over it would keep the follower from
+    // electing a leader that can send it entries.
+    if peer.is_replication_blocked(network.appends.timing.link_timeout()) {
+        return Err(unreachable_error(&io::ErrorKind::NotConnected.into()));
+    }
     network.leader_commit.record_sent(&request.vote, request.leader_commit);
     // Time out before openraft does, because it would drop this future before the failure is counted.
     let limit = option.hard_ttl() * 19 / 20;

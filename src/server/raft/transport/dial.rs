@@ -15,7 +15,7 @@ use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_state::apply::State;
 use kvorum_telemetry::metrics::Metrics;
 use kvorum_tls::Connector;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::frame::{FrameReader, FrameWriter};
 use super::message::{Hello, Link, PREFACE, Welcome};
@@ -55,8 +55,17 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// Dials `peer` at its URLs in the member list, then at those that it advertised in its last handshake.
     pub(crate) async fn dial(&self, peer: &Peer, link: Link) -> io::Result<Connection> {
+        let started = Instant::now();
+        let result = self.dial_urls(peer, link).await;
+        if matches!(link, Link::Append | Link::Snapshot) {
+            peer.on_replication_dial(started, result.is_err(), self.timing.link_timeout());
+        }
+        result
+    }
+
+    /// Dials `peer` at its URLs in the member list, then at those that it advertised in its last handshake.
+    async fn dial_urls(&self, peer: &Peer, link: Link) -> io::Result<Connection> {
         let members = self.state.members();
         let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
         let mut error =

@@ -1,6 +1,7 @@
 //! One other member: the links to it, and their health. The measurements start over with each control connection.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use kvorum_core::feature::MemberLevels;
@@ -65,6 +66,8 @@ struct Health {
     active_since: Option<Instant>,
     levels: Option<MemberLevels>,
     probes: Probes,
+    /// From the start of the first to the end of the last of consecutive failed dials for entries or snapshots.
+    failed_replication_dials: Option<Range<Instant>>,
     has_logged_outage: bool,
     has_logged_incompatible: bool,
     /// The time of the last clock drift warning.
@@ -154,6 +157,27 @@ impl Peer {
         } else {
             tracing::warn!(peer = %self.id, %error, "peer cannot be reached");
         }
+    }
+
+    /// Records the result of dialing an append or snapshot link.
+    pub(super) fn on_replication_dial(&self, started: Instant, has_failed: bool, limit: Duration) {
+        let mut health = self.health.lock();
+        let earlier = health.failed_replication_dials.take().filter(|earlier| started < earlier.end + limit);
+        if has_failed && health.active_since.is_some_and(|since| since <= started) {
+            let (start, now) = (earlier.as_ref().map_or(started, |earlier| earlier.start), Instant::now());
+            if now - start >= limit && earlier.is_none_or(|earlier| earlier.end - start < limit) {
+                tracing::warn!(peer = %self.id, "cannot open a connection to replicate to peer; withholding heartbeats");
+            }
+            health.failed_replication_dials = Some(start..now);
+        }
+    }
+
+    /// Returns whether those dials have been failing for `limit`, although the control link is up.
+    pub(crate) fn is_replication_blocked(&self, limit: Duration) -> bool {
+        let failed = &self.health.lock().failed_replication_dials;
+        failed
+            .as_ref()
+            .is_some_and(|failed| failed.end - failed.start >= limit && failed.end.elapsed() < limit)
     }
 
     pub(crate) fn on_pong(&self, measurement: &Measurement) {
