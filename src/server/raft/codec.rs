@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! position   term u64, index u64
-//! vote       term u64, member u64, committed u8
+//! vote       term u64, member u64, committed u8; in the WAL, a position may follow as the vote floor
 //! payload    kind u8: 0 blank | 1 proposal, then the envelope | 2 membership, then JSON
 //!                     | 3 feature level change, then the envelope
 //! ```
@@ -72,6 +72,18 @@ pub(crate) fn position_bytes(position: &LogId) -> Bytes {
     let mut bytes = BytesMut::with_capacity(16);
     put_position(&mut bytes, position);
     bytes.freeze()
+}
+
+/// Encodes a WAL vote record with a vote floor. Readers of the vote alone ignore the floor.
+pub(crate) fn vote_record(vote: &Vote, floor: Option<LogId>) -> Bytes {
+    let mut bytes = BytesMut::from(vote_bytes(vote));
+    floor.inspect(|floor| put_position(&mut bytes, floor));
+    bytes.freeze()
+}
+
+pub(crate) fn get_vote_record(mut record: Bytes) -> io::Result<(Vote, Option<LogId>)> {
+    let vote = get_vote(&mut record)?;
+    Ok((vote, record.has_remaining().then(|| get_position(&mut record)).transpose()?))
 }
 
 pub(crate) fn vote_bytes(vote: &Vote) -> Bytes {

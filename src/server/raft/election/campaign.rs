@@ -10,10 +10,10 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, timeout_at};
 
-use super::vote_floor::VoteFloor;
 use crate::host::Host;
 use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::ElectionTimer;
+use crate::node::vote_floor::VoteFloor;
 
 pub(crate) struct Campaigner {
     pub me: MemberId,

@@ -19,9 +19,9 @@ use futures::stream::FuturesUnordered;
 use kvorum_core::types::{MemberId, Term};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::vote_floor::VoteFloor;
 use crate::log::{Raft, RaftExt};
 use crate::node::status::{Status, StatusCell};
+use crate::node::vote_floor::VoteFloor;
 use crate::timing::Timing;
 use crate::transport::message::{Leadership, Reply, Request};
 use crate::transport::peers::Peers;

@@ -8,5 +8,4 @@ pub(crate) mod campaign;
 pub(crate) mod failover;
 pub(crate) mod heartbeat;
 pub(crate) mod transfer;
-pub(crate) mod vote_floor;
 pub(crate) mod voter;

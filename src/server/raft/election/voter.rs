@@ -9,9 +9,9 @@ use kvorum_core::types::MemberId;
 use openraft::raft::{VoteRequest, VoteResponse};
 
 use super::failover::Failover;
-use super::vote_floor::VoteFloor;
 use crate::log::{Raft, RaftExt};
 use crate::node::vote::LatestVote;
+use crate::node::vote_floor::VoteFloor;
 use crate::types::TypeConfig;
 
 pub(crate) struct Voter {

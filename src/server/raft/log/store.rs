@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use futures::Stream;
 use futures::stream;
+use kvorum_core::feature::FeatureLevel;
 use kvorum_storage::wal::{self, Record, Recovered, Wal};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -23,6 +24,7 @@ use crate::host::Host;
 use crate::node::election_timer::ElectionTimer;
 use crate::node::levels::LevelStore;
 use crate::node::vote::LatestVote;
+use crate::node::vote_floor::VoteFloor;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// One entry and a commit hint. Larger batches occur only under load.
@@ -31,6 +33,9 @@ const INLINE_SYNC_RECORDS_MAX: usize = 2;
 /// Entries are read in chunks of about this size, for replication and for apply.
 const READ_BYTES: usize = 1 << 20;
 
+/// The level from which a vote record may hold the vote floor.
+const VOTE_FLOOR_LEVEL: FeatureLevel = FeatureLevel(2);
+
 /// The log. Its clones serve as readers, and share the latest vote.
 #[derive(Clone)]
 pub(crate) struct LogStore {
@@ -38,7 +43,7 @@ pub(crate) struct LogStore {
     wal: Wal,
     levels: LevelStore,
     pub election_timer: ElectionTimer,
-    pub latest_vote: LatestVote,
+    pub votes: VoteStore,
     committed: Option<LogId>,
     pub commit_hint: CommitHint,
     pub sync_gate: SyncGate,
@@ -81,6 +86,36 @@ impl CommitHint {
     }
 }
 
+/// Writes the vote and the vote floor, which share one record.
+#[derive(Clone)]
+pub(crate) struct VoteStore {
+    wal: Wal,
+    levels: LevelStore,
+    pub latest: LatestVote,
+    pub floor: VoteFloor,
+    stored_floor: VoteFloor,
+}
+
+impl VoteStore {
+    fn open(wal: Wal, recovered: &Recovered, levels: LevelStore) -> io::Result<Self> {
+        let (vote, floor) = recovered.vote.clone().map(codec::get_vote_record).transpose()?.unzip();
+        let [floor, stored_floor] = [floor.flatten(); 2].map(VoteFloor::new);
+        Ok(Self { wal, levels, latest: LatestVote::new(vote), floor, stored_floor })
+    }
+
+    async fn save(&self, vote: &Vote) -> io::Result<()> {
+        write(&self.wal, vec![Record::Vote(codec::vote_record(vote, self.stored_floor.get()))]).await
+    }
+
+    /// Makes the floor durable, unless a log that ends with `last` reaches it.
+    pub(crate) async fn save_floor(&self, last: Option<LogId>) -> io::Result<()> {
+        let is_needed = !self.floor.admits(last) && self.levels.get().stored >= VOTE_FLOOR_LEVEL;
+        let Some(vote) = self.latest.get().filter(|_| is_needed) else { return Ok(()) };
+        self.stored_floor.raise(self.floor.get());
+        self.save(&vote).await
+    }
+}
+
 /// Queues records and waits until they are durable.
 async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
     let (done, written) = oneshot::channel();
@@ -99,15 +134,14 @@ impl LogStore {
             bytes.clone().map(|mut bytes| codec::get_position(&mut bytes)).transpose()
         };
         let purged = position(&recovered.purged.as_ref().map(|(_, position)| position.clone()))?;
-        let vote = recovered.vote.clone().map(|mut bytes| codec::get_vote(&mut bytes)).transpose()?;
         Ok(Self {
             host,
             commit_hint: CommitHint::new(wal.clone()),
             sync_gate: SyncGate::default(),
+            votes: VoteStore::open(wal.clone(), recovered, levels.clone())?,
             wal,
             levels,
             election_timer: ElectionTimer::default(),
-            latest_vote: LatestVote::new(vote),
             committed: position(&recovered.committed)?,
             purged,
         })
@@ -194,7 +228,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.latest_vote.get())
+        Ok(self.votes.latest.get())
     }
 
     /// Replication reads through this, one frame at a time.
@@ -217,8 +251,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.latest_vote.set(*vote);
-        self.election_timer.pause_during(write(&self.wal, vec![Record::Vote(codec::vote_bytes(vote))])).await
+        self.votes.latest.set(*vote);
+        self.election_timer.pause_during(self.votes.save(vote)).await
     }
 
     /// This is only a hint for the next restart, so it is neither awaited nor synced.

@@ -8,3 +8,4 @@ pub(crate) mod levels;
 pub(crate) mod status;
 pub(crate) mod tasks;
 pub(crate) mod vote;
+pub(crate) mod vote_floor;

@@ -6,25 +6,23 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use tokio_util::sync::CancellationToken;
 
 use super::divergence;
-use crate::election::vote_floor::VoteFloor;
-use crate::log::Raft;
+use crate::log::store::VoteStore;
+use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
-use crate::node::vote::LatestVote;
 use crate::transport::frame::{FrameReader, FrameWriter};
 use crate::transport::message::{Reply, Request};
 use crate::types::TypeConfig;
 
 pub(crate) struct Follower {
     pub raft: Raft,
-    pub latest_vote: LatestVote,
+    pub votes: VoteStore,
     pub leader_contact: LeaderContact,
     pub election_timer: ElectionTimer,
-    pub vote_floor: VoteFloor,
     pub exit: Arc<ExitSignals>,
     pub stop: CancellationToken,
 }
@@ -33,12 +31,12 @@ impl Follower {
     /// Records contact with the leader, and returns whether the append or heartbeat may go to openraft.
     fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         // openraft responds to a deposed leader with the new term.
-        if self.latest_vote.get().is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
+        if self.votes.latest.get().is_some_and(|own| own.leader_id.term > request.vote.leader_id.term) {
             return true;
         }
         self.leader_contact.record();
         self.election_timer.reset();
-        self.vote_floor.raise(request.leader_commit);
+        self.votes.floor.raise(request.leader_commit);
         !divergence::detect(&self.raft, &self.exit, request)
     }
 
@@ -61,13 +59,25 @@ impl Follower {
         let mut responses = Box::pin(self.raft.stream_append(requests).fuse());
         let mut out = BytesMut::new();
         while let Some(response) = responses.next().await {
-            Reply::Append(response.map_err(io::Error::other)?).put(0, &mut out);
+            self.put_response(response.map_err(io::Error::other)?, &mut out).await?;
             // Send all responses that are ready in one write.
             while let Some(Some(response)) = responses.next().now_or_never() {
-                Reply::Append(response.map_err(io::Error::other)?).put(0, &mut out);
+                self.put_response(response.map_err(io::Error::other)?, &mut out).await?;
             }
             writer.send(&mut out).await?;
         }
+        Ok(())
+    }
+
+    async fn put_response(
+        &self,
+        response: StreamAppendResult<TypeConfig>,
+        out: &mut BytesMut,
+    ) -> io::Result<()> {
+        if matches!(response, Err(StreamAppendError::Conflict(_))) {
+            self.votes.save_floor(self.raft.last_log_id()).await?;
+        }
+        Reply::Append(response).put(0, out);
         Ok(())
     }
 
@@ -83,7 +93,8 @@ impl Follower {
         let response = self.raft.append_entries(request).await.ok()?;
         if response.is_conflict() {
             // A heartbeat refers to an entry that this member has acknowledged.
-            self.vote_floor.raise(Some(prev?));
+            self.votes.floor.raise(Some(prev?));
+            self.votes.save_floor(self.raft.last_log_id()).await.ok()?;
         }
         Some(response.into_stream_result(prev, prev))
     }

@@ -23,7 +23,6 @@ use crate::election::campaign::Campaigner;
 use crate::election::failover::Failover;
 use crate::election::heartbeat::Heartbeats;
 use crate::election::transfer::LeaderTransfer;
-use crate::election::vote_floor::VoteFloor;
 use crate::election::voter::Voter;
 use crate::error::StartError;
 use crate::handle::{Handle, Parts};
@@ -35,7 +34,7 @@ use crate::log::Raft;
 use crate::log::reclaim::Reclaimer;
 use crate::log::retention::Retention;
 use crate::log::state_machine::{ApplyContext, StateMachine};
-use crate::log::store::{CommitHint, LogStore};
+use crate::log::store::{CommitHint, LogStore, VoteStore};
 use crate::log::sync_gate::SyncGate;
 use crate::membership::change::MembershipChanges;
 use crate::membership::feature_level::LevelNegotiation;
@@ -47,7 +46,6 @@ use crate::node::leader_commit::LeaderCommit;
 use crate::node::levels::LevelStore;
 use crate::node::status::StatusCell;
 use crate::node::tasks::Tasks;
-use crate::node::vote::LatestVote;
 use crate::peer_server::{ControlService, PeerServer};
 use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::Proposals;
@@ -148,8 +146,7 @@ pub(crate) struct Builder {
     tasks: Tasks,
     exit: Arc<ExitSignals>,
     status: StatusCell,
-    latest_vote: LatestVote,
-    vote_floor: VoteFloor,
+    votes: VoteStore,
     election_timer: ElectionTimer,
     leader_contact: LeaderContact,
     leader_commit: LeaderCommit,
@@ -217,8 +214,7 @@ impl Builder {
             max_request_bytes: start.max_request_bytes.min(codec::ENVELOPE_BYTES_MAX),
             managed_membership: start.managed_membership,
             wall_clock: start.wall_clock.clone(),
-            latest_vote: log.latest_vote.clone(),
-            vote_floor: VoteFloor::default(),
+            votes: log.votes.clone(),
             election_timer: log.election_timer.clone(),
             leader_contact: LeaderContact::default(),
             leader_commit: LeaderCommit::default(),
@@ -470,7 +466,7 @@ impl Builder {
             me: self.me,
             election_timeout: self.timing.election,
             raft: raft.clone(),
-            latest_vote: self.latest_vote.clone(),
+            latest_vote: self.votes.latest.clone(),
             leader_commit: self.leader_commit.clone(),
             peers: self.peers.clone(),
         };
@@ -478,7 +474,7 @@ impl Builder {
             me: self.me,
             timing: self.timing,
             status: self.status.clone(),
-            latest_vote: self.latest_vote.clone(),
+            latest_vote: self.votes.latest.clone(),
             reads: self.reads.clone(),
             applied: self.applied.clone(),
             peers: self.peers.clone(),
@@ -499,15 +495,14 @@ impl Builder {
             raft: raft.clone(),
             status: self.status.clone(),
             peers: self.peers.clone(),
-            vote_floor: self.vote_floor.clone(),
+            vote_floor: self.votes.floor.clone(),
             campaign_term: AtomicU64::new(0),
         });
         let follower = Arc::new(Follower {
             raft: raft.clone(),
-            latest_vote: self.latest_vote.clone(),
+            votes: self.votes.clone(),
             leader_contact: self.leader_contact.clone(),
             election_timer: self.election_timer.clone(),
-            vote_floor: self.vote_floor.clone(),
             exit: self.exit.clone(),
             stop: self.tasks.stop.clone(),
         });
@@ -517,8 +512,8 @@ impl Builder {
             follower: follower.clone(),
             voter: Voter {
                 raft: raft.clone(),
-                latest_vote: self.latest_vote.clone(),
-                vote_floor: self.vote_floor.clone(),
+                latest_vote: self.votes.latest.clone(),
+                vote_floor: self.votes.floor.clone(),
                 failover: failover.clone(),
             },
             failover,
@@ -578,7 +573,7 @@ impl Builder {
             pre_vote,
             raft: raft.clone(),
             timer: self.election_timer.clone(),
-            vote_floor: self.vote_floor.clone(),
+            vote_floor: self.votes.floor.clone(),
             host: self.tasks.host.clone(),
         };
         tasks.spawn(parts.monitor.clone().run());

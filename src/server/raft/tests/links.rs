@@ -150,7 +150,20 @@ async fn a_member_that_cannot_be_dialed_gets_no_pre_vote_and_does_not_stay_leade
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_lost_entries_elects_no_leader_without_them() {
-    let mut cluster = TestCluster::found([1, 2, 3]).await;
+    roll_back_a_voter(TestCluster::found([1, 2, 3]).await, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_that_lost_entries_remembers_that_after_a_restart() {
+    let mut cluster = TestCluster::at_latest_level([1, 2, 3], 10_000).await;
+    cluster
+        .members
+        .values_mut()
+        .for_each(|member| member.feature_levels.stored = member.feature_levels.allowed);
+    roll_back_a_voter(cluster, true).await;
+}
+
+async fn roll_back_a_voter(mut cluster: TestCluster, restarts: bool) {
     let leader = cluster.leader().await;
     let (behind, rolled_back) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let index = cluster.put(leader, "before").await.unwrap().index;
@@ -179,7 +192,31 @@ async fn a_voter_that_lost_entries_elects_no_leader_without_them() {
     cluster.timing = TIMING;
     cluster.start(rolled_back);
     cluster.wait(rolled_back, |status| status.leader.is_some()).await;
+    if restarts {
+        let wal = cluster.members[&rolled_back].disk.path().join("wal");
+        let vote = || wal::Look::at(&wal).unwrap().recovered.vote.unwrap();
+        let stored = async {
+            while crate::codec::get_vote_record(vote()).unwrap().1.is_none() {
+                tokio::time::sleep(TIMING.heartbeat).await;
+            }
+        };
+        timeout(PATIENCE, stored).await.expect("the floor is stored");
+    }
     cluster.crash(leader).await;
+    if restarts {
+        // A later vote must not replace the floor.
+        let handle = cluster.handle(rolled_back);
+        let vote = Vote::new_committed(RaftTerm(handle.term().0 + 1), MemberId(leader));
+        let heartbeat = openraft::raft::AppendEntriesRequest {
+            vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        handle.parts.raft.append_entries(heartbeat).await.unwrap();
+        cluster.crash(rolled_back).await;
+        cluster.start(rolled_back);
+    }
     cluster.members[&rolled_back].link_faults.0.lock().clear();
     cluster.start(behind);
     tokio::time::sleep(10 * TIMING.election).await;

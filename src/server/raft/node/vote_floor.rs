@@ -4,6 +4,9 @@
 //! directory was rolled back would grant such a vote. So each member remembers the last entry that a leader has
 //! reported as committed, or as acknowledged by this member but now missing. It votes only for logs that reach that
 //! entry, its own included. For a member that has lost nothing, this rules out only candidates that cannot win.
+//!
+//! A leader reports a loss only once. So from feature level 2, a member that lacks the entry stores it beside its vote
+//! before it rejects an append or heartbeat, and the restriction survives a restart.
 
 use std::sync::Arc;
 
@@ -11,11 +14,19 @@ use parking_lot::Mutex;
 
 use crate::types::LogId;
 
-/// The entry that a candidate's log must reach. It is not stored, because the disk is what failed.
-#[derive(Clone, Default)]
+/// The entry that a candidate's log must reach. Clones share it.
+#[derive(Clone)]
 pub(crate) struct VoteFloor(Arc<Mutex<Option<LogId>>>);
 
 impl VoteFloor {
+    pub(crate) fn new(entry: Option<LogId>) -> Self {
+        Self(Arc::new(Mutex::new(entry)))
+    }
+
+    pub(crate) fn get(&self) -> Option<LogId> {
+        *self.0.lock()
+    }
+
     pub(crate) fn raise(&self, entry: Option<LogId>) {
         let mut floor = self.0.lock();
         *floor = entry.max(*floor);
