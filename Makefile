@@ -10,7 +10,7 @@ CARGO_TARGET_DIR ?= target
 
 # Each target has a default Cargo profile. PROFILE=name overrides it.
 profile  = $(or $(PROFILE),dev)
-build images dist push bench figures explore: profile = $(or $(PROFILE),release)
+build images dist push bench figures explore simulate: profile = $(or $(PROFILE),release)
 
 BUILD    = --profile $(profile) --target $(HOST)
 BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
@@ -30,14 +30,14 @@ KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platfor
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
 LONG_PARTS    := upgrade differential conformance examples availability faults memory crash migration backups stores \
-                 dist fleet $(KUBE_PARTS) $(EXPLORE_PARTS)
+                 dist fleet simulation $(KUBE_PARTS) $(EXPLORE_PARTS)
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
 FROM  ?= 0.1 0.2
 
-.PHONY: help build demo test test-long test-differential explore mutants verify fix generate images bench figures \
+.PHONY: help build demo test test-long test-differential simulate explore mutants verify fix generate images bench figures \
         dist push fleet test-kube-external \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
@@ -83,6 +83,9 @@ long-faults:
 
 long-crash:
 	KVORUM_CRASH_POINTS=all cargo test $(BUILD) --lib engine::tests
+
+long-simulation:
+	tests/simulation/mutations.sh $(abspath $(CARGO_TARGET_DIR))/mutations $(BUILD)
 
 long-migration: tools
 	tests/tools/install.sh kube
@@ -131,6 +134,9 @@ conformance: ## run etcd's and Kubernetes' test suites, or some with TESTS="name
 
 fuzz: ## fuzz each parser for five minutes, or some with TARGETS="name ..."; FUZZ_SECONDS=n
 	$(if $(HOST),tests/fuzz/run.sh $(TARGETS))
+
+simulate: ## simulate Raft on new seeds for five minutes; DURATION=seconds, or SEED=n to replay one
+	cargo test $(BUILD) -p kvorum-simulator -- $(if $(SEED),--seed $(SEED),--search $(or $(DURATION),300))
 
 # One test at a time, because each one uses all cores.
 explore: ## model-check the planner with large bounds (all explore-* parts; over an hour)

@@ -30,3 +30,18 @@ fn every_exploration_part_is_run() {
     let parts = modules.map(|module| format!("explore-{}", module.replace('_', "-")));
     assert_eq!(parts.collect::<BTreeSet<_>>(), make_variable("EXPLORE_PARTS"));
 }
+
+/// Without this, a change to the mutated lines would break `make test-long` unnoticed.
+#[test]
+fn every_simulation_mutation_applies_and_is_documented() {
+    let page = read("docs/simulation.md");
+    for entry in std::fs::read_dir(root().join("tests/simulation/mutations")).expect("the directory exists") {
+        let path = entry.expect("the directory is readable").path();
+        let mut git = std::process::Command::new("git");
+        let status =
+            git.args(["apply", "--check"]).arg(&path).current_dir(root()).status().expect("git runs");
+        assert!(status.success(), "{} no longer applies; update it to the current code", path.display());
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        assert!(page.contains(&format!("| `{name}` |")), "docs/simulation.md has no row for {name}");
+    }
+}

@@ -8,7 +8,9 @@ use kvorum_core::types::MemberId;
 use openraft::impls::{BoxedErrorSource, InlineBatch};
 use openraft::raft::responder::Responder;
 use openraft::vote::leader_id_std;
-use openraft::{OptionalSend, RaftTypeConfig, TokioRuntime};
+use openraft::{OptionalSend, RaftTypeConfig};
+
+use crate::host::SeededRuntime;
 
 /// Allows one leader per term, so that a log ID is (term, index), as with etcd's `raft_term`.
 pub(crate) type LeaderId = leader_id_std::LeaderId<RaftTerm, MemberId>;
@@ -41,7 +43,7 @@ impl RaftTypeConfig for TypeConfig {
     type Vote = Vote;
     type Payload = Payload;
     type Entry = Entry;
-    type AsyncRuntime = TokioRuntime;
+    type AsyncRuntime = SeededRuntime;
     type Responder<T>
         = ResponseCallback<T>
     where

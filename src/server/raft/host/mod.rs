@@ -7,6 +7,7 @@
 
 mod net;
 mod pipe;
+mod runtime;
 
 use std::future::poll_fn;
 use std::io;
@@ -17,11 +18,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::runtime;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
 pub(crate) use self::net::accept;
 pub use self::net::{Duplex, PeerStream};
+pub(crate) use self::runtime::SeededRuntime;
 
 /// Replaces the machine for one member.
 #[doc(hidden)]
@@ -41,27 +43,27 @@ pub trait Simulator: Send + Sync {
 /// A runtime, and the real or simulated machine under it. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Host {
-    runtime: runtime::Handle,
+    runtime: Handle,
     simulator: Option<Arc<dyn Simulator>>,
 }
 
 impl Host {
     /// Returns the real machine with the caller's runtime, if it has one.
     pub(crate) fn current() -> Option<Self> {
-        Some(Self { runtime: runtime::Handle::try_current().ok()?, simulator: None })
+        Some(Self { runtime: Handle::try_current().ok()?, simulator: None })
     }
 
     /// Returns a simulated machine with the caller's runtime.
     pub(crate) fn simulated(simulator: Arc<dyn Simulator>) -> Self {
-        Self { runtime: runtime::Handle::current(), simulator: Some(simulator) }
+        Self { runtime: Handle::current(), simulator: Some(simulator) }
     }
 
     /// Runs `body` on a new thread. Its argument has a single-threaded runtime of its own.
     pub(crate) fn spawn_thread(
         name: &str,
-        body: impl FnOnce(io::Result<(&runtime::Runtime, Host)>) + Send + 'static,
+        body: impl FnOnce(io::Result<(&Runtime, Host)>) + Send + 'static,
     ) -> io::Result<()> {
-        let run = move || match runtime::Builder::new_current_thread().enable_all().build() {
+        let run = move || match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => body(Ok((&runtime, Self { runtime: runtime.handle().clone(), simulator: None }))),
             Err(error) => body(Err(error)),
         };

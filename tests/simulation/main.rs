@@ -1,0 +1,213 @@
+//! Runs real Raft members on a simulated network, disk and clock (docs/simulation.md).
+//!
+//! ```text
+//! (no arguments)         the fixed seeds
+//! --seed N               one seed, with its trace
+//! --search SECONDS [N]   seeds from N, or from a random one, until one fails or the time is up
+//! ```
+//!
+//! Each seed runs in a child process, because tokio and `HashMap` keep random state for the whole process.
+#![expect(clippy::print_stdout, reason = "the trace and the results go to stdout")]
+
+mod admin;
+mod clients;
+mod cluster;
+mod disk;
+mod faults;
+mod history;
+mod leases;
+mod member;
+mod network;
+mod scenario;
+mod seeds;
+mod trace;
+mod world;
+
+use std::collections::BTreeMap;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::faults::Fault;
+use crate::trace::Report;
+
+/// The lines of a failed run that a search prints.
+const TAIL_LINES: usize = 150;
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["--child", seed] => number(seed).map(scenario::run),
+        ["--seed", seed] => number(seed).and_then(replay),
+        ["--search", seconds] => {
+            number(seconds).and_then(|seconds| search(seconds, rand::random::<u32>().into()))
+        }
+        ["--search", seconds, first] => number(seconds).and_then(|seconds| search(seconds, number(first)?)),
+        ref args if is_selected(args) => run_fixed_seeds(),
+        _ => Ok(()),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            println!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn number(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("'{text}' is not a seed or a number of seconds: use a whole number"))
+}
+
+/// Returns whether the arguments of `cargo test` select a test named "simulation".
+fn is_selected(args: &[&str]) -> bool {
+    let (mut filters, mut args) = (Vec::new(), args.iter());
+    while let Some(arg) = args.next() {
+        match *arg {
+            "--ignored" | "--list" => return false,
+            "--skip" if args.next().is_some_and(|name| "simulation".contains(name)) => return false,
+            "--test-threads" | "--color" | "--format" => _ = args.next(),
+            flag if flag.starts_with('-') => {}
+            filter => filters.push(filter),
+        }
+    }
+    filters.is_empty() || filters.iter().any(|filter| "simulation".contains(filter))
+}
+
+/// The output of one child process.
+struct Run {
+    seed: u64,
+    trace: String,
+    report: Report,
+}
+
+impl Run {
+    fn new(seed: u64) -> Result<Self, String> {
+        let output = std::env::current_exe()
+            .and_then(|exe| {
+                Command::new(exe).args(["--child", &seed.to_string()]).stderr(Stdio::inherit()).output()
+            })
+            .map_err(|error| format!("cannot start the simulation: {error}"))?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let parsed = text
+            .trim_end()
+            .rsplit_once('\n')
+            .and_then(|(trace, last)| Some((trace, serde_json::from_str(last).ok()?)));
+        let (trace, report) = parsed.unwrap_or_else(|| {
+            (
+                &text,
+                Report {
+                    failure: Some(format!("crash: the run ended with {}", output.status)),
+                    ..Report::default()
+                },
+            )
+        });
+        Ok(Self { seed, trace: trace.to_owned(), report })
+    }
+
+    fn verdict(&self) -> Result<(), String> {
+        let (Some(failure), seed) = (&self.report.failure, self.seed) else { return Ok(()) };
+        Err(format!("seed {seed} failed: {failure}\nReplay it with `make simulate SEED={seed}`."))
+    }
+
+    /// Like [`Run::verdict`], but prints the end of the trace of a failed run.
+    fn check(&self) -> Result<(), String> {
+        self.verdict().inspect_err(|_| {
+            let lines: Vec<_> = self.trace.lines().collect();
+            println!("{}", lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n"));
+        })
+    }
+}
+
+struct Totals {
+    started: Duration,
+    seeds: u64,
+    simulated: Duration,
+    counts: BTreeMap<String, u64>,
+}
+
+impl Totals {
+    fn new() -> Self {
+        Self { started: real_time(), seeds: 0, simulated: Duration::ZERO, counts: BTreeMap::new() }
+    }
+
+    fn add(&mut self, report: &Report) {
+        self.seeds += 1;
+        self.simulated += report.simulated;
+        report.counts.iter().for_each(|(name, count)| *self.counts.entry(name.clone()).or_default() += count);
+    }
+
+    fn elapsed(&self) -> Duration {
+        real_time() - self.started
+    }
+
+    fn print(&self) {
+        self.counts.iter().for_each(|(name, count)| println!("{count:>9}  {name}"));
+        let (simulated, real) = (self.simulated.as_secs_f64(), self.elapsed().as_secs_f64());
+        println!(
+            "{} seeds, {simulated:.0} simulated seconds in {real:.0} s: {:.1} simulated seconds per second",
+            self.seeds,
+            simulated / real
+        );
+    }
+}
+
+/// Asks the kernel, because mad-turmoil stops libc's clock.
+fn real_time() -> Duration {
+    clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
+}
+
+fn replay(seed: u64) -> Result<(), String> {
+    let mut totals = Totals::new();
+    let run = Run::new(seed)?;
+    totals.add(&run.report);
+    println!("{}", run.trace);
+    totals.print();
+    run.verdict()
+}
+
+fn search(seconds: u64, first: u64) -> Result<(), String> {
+    println!("searching from seed {first} for {seconds} s");
+    let (mut totals, mut result) = (Totals::new(), Ok(()));
+    while result.is_ok() && totals.elapsed().as_secs() < seconds {
+        let run = Run::new(first.wrapping_add(totals.seeds))?;
+        totals.add(&run.report);
+        result = run.check();
+    }
+    totals.print();
+    result
+}
+
+/// Checks that the fixed seeds pass, reach every required event, and that a seed repeats its trace.
+fn run_fixed_seeds() -> Result<(), String> {
+    let mut totals = Totals::new();
+    for (position, seed) in seeds::REGRESSIONS.iter().chain(seeds::COVERAGE).enumerate() {
+        let run = Run::new(*seed)?;
+        run.check()?;
+        totals.add(&run.report);
+        if position == 0 {
+            let again = Run::new(*seed)?;
+            totals.simulated += again.report.simulated;
+            check_same_trace(&run, &again)?;
+        }
+    }
+    totals.print();
+    let required = seeds::REQUIRED.iter().map(ToString::to_string).chain(Fault::ALL.map(Fault::event_name));
+    let missing: Vec<_> = required.filter(|name| !totals.counts.contains_key(name)).collect();
+    if !missing.is_empty() {
+        return Err(format!(
+            "no fixed seed reaches {missing:?}; add one that does to tests/simulation/seeds.rs"
+        ));
+    }
+    Ok(())
+}
+
+fn check_same_trace(first: &Run, second: &Run) -> Result<(), String> {
+    if (&first.trace, &first.report) == (&second.trace, &second.report) {
+        return Ok(());
+    }
+    let difference = first.trace.lines().zip(second.trace.lines()).find(|(a, b)| a != b);
+    let detail = difference.map_or("the peer traffic differs".to_owned(), |(a, b)| format!("\n{a}\n{b}"));
+    Err(format!("seed {} ran differently the second time: {detail}", first.seed))
+}

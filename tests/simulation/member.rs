@@ -1,0 +1,226 @@
+//! One member's process: what the daemon does around `raft::Handle`, with tasks in place of its threads.
+
+use std::error::Error;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures::future::BoxFuture;
+use kvorum_core::clock::WallClock;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_raft::{FeatureLevels, Handle, Names, OnApplied, PeerStream, Simulator, Start};
+use kvorum_state::apply::{Applier, State};
+use kvorum_state::watch::Hub;
+use kvorum_storage::Checkpoints;
+use kvorum_storage::wal::{self, Batcher, Wal};
+use kvorum_telemetry::metrics::Metrics;
+use tokio::sync::Notify;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, advance, sleep, timeout};
+use turmoil::net::TcpListener;
+
+use crate::network::{self, PORT, Stream};
+use crate::trace::{self, count};
+use crate::world::{Exit, Id, Serving, config, machine, millis, pausable, random, world};
+use crate::{admin, clients, disk};
+
+/// How often a process checks for instructions from the simulator.
+pub(crate) const POLL_INTERVAL: Duration = millis(100);
+
+/// What a client of one member can reach.
+#[derive(Clone)]
+pub(crate) struct Server {
+    pub id: Id,
+    pub raft: Handle,
+    pub state: State,
+    pub hub: Hub,
+}
+
+pub(crate) fn record(id: Id, is_learner: bool) -> Member {
+    let peer_urls = vec![format!("http://{}:{PORT}", network::ip(id))];
+    Member { id: MemberId(id), name: format!("m{id}"), peer_urls, client_urls: Vec::new(), is_learner }
+}
+
+/// Runs until the simulator kills the process, which it does after an exit too.
+pub(crate) async fn run(id: Id) -> turmoil::Result {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
+    spawn_local(drift(id));
+    let exit = match pausable(id, start(id)).await {
+        Ok(server) => {
+            spawn_local(accept(listener, server.clone()));
+            pausable(id, serve(server)).await
+        }
+        Err(error) => Exit::Failed(format!("cannot start: {error}")),
+    };
+    machine(id, |machine| machine.exit = Some(exit));
+    std::future::pending().await
+}
+
+async fn start(id: Id) -> Result<Server, Box<dyn Error>> {
+    let (config, fs) = (config(), machine(id, |machine| machine.disk.mount()));
+    let options = wal::Options {
+        segment_bytes: config.segment_bytes,
+        tail_bytes: config.cached_bytes,
+        ..Default::default()
+    };
+    let pushed = Arc::new(Notify::new());
+    let notify = Arc::clone(&pushed);
+    let (wal, recovered, batcher) =
+        Wal::open_without_thread(Arc::clone(&fs), Path::new("/wal"), options, move || notify.notify_one())?;
+    spawn_local(pausable(id, write_wal(id, batcher, pushed)));
+    let applier = Applier::new();
+    let state = applier.state();
+    let hub = Hub::new(state.store().clone());
+    let options = Start {
+        me: MemberId(id),
+        cluster: ClusterId(1),
+        epoch: Epoch::default(),
+        wal,
+        recovered,
+        checkpoints: Checkpoints::open_on(fs, Path::new("/snap"), 2)?,
+        applier,
+        timing: config.timing,
+        wall_clock: WallClock::by(|| UNIX_EPOCH + trace::now()),
+        snapshot_count: config.snapshot_count,
+        catchup_entries: config.catchup_entries,
+        pre_vote: true,
+        max_request_bytes: 1 << 20,
+        managed_membership: false,
+        feature_levels: feature_levels(id),
+        resources: None,
+        on_applied: on_applied(id, hub.clone()),
+        peer_urls: record(id, false).peer_urls,
+        names: Names::by(|_| async { Err(io::ErrorKind::NotFound.into()) }),
+        tls: kvorum_tls::Connector::default(),
+        metrics: Metrics::new(false),
+    };
+    let raft = kvorum_raft::start_simulated(options, Arc::new(SimulatedHost(id))).await?;
+    if id <= config.size {
+        raft.found((1..=config.size).map(|id| record(id, false)).collect()).await?;
+    }
+    Ok(Server { id, raft, state, hub })
+}
+
+fn feature_levels(id: Id) -> FeatureLevels {
+    let (stored, allowed) = machine(id, |machine| (machine.stored_level, machine.allowed_level));
+    let store = move |level| {
+        if level > config().initial_level {
+            count("feature level raised by an upgrade");
+        }
+        machine(id, |machine| machine.stored_level = level);
+        Ok(())
+    };
+    FeatureLevels { stored, allowed, store: Arc::new(store) }
+}
+
+fn on_applied(id: Id, hub: Hub) -> OnApplied {
+    let last = parking_lot::Mutex::new(0);
+    Box::new(move |revision, events| {
+        let previous = std::mem::replace(&mut *last.lock(), revision.0);
+        world(|world| {
+            if events.is_empty() && revision.0 > previous.max(1) {
+                let is_serving = world.machines[&id].serving.is_some();
+                count(if is_serving { "snapshot installed" } else { "checkpoint restored" });
+            }
+            if world.history.observe_applied(revision, events) {
+                world.leases.observe_events(events);
+            }
+        });
+        hub.notify(revision, events);
+    })
+}
+
+async fn serve(server: Server) -> Exit {
+    let (id, raft) = (server.id, &server.raft);
+    let serving = Serving { status: raft.subscribe(), state: server.state.clone() };
+    machine(id, |machine| machine.serving = Some(serving));
+    spawn_local(pausable(id, compact(server.state.clone())));
+    spawn_local(pausable(id, admin::run(server.clone())));
+    clients::spawn(&server);
+    let stop = async {
+        while !machine(id, |machine| machine.is_stopping) {
+            sleep(POLL_INTERVAL).await;
+        }
+        raft.shutdown(raft.request_timeout()).await;
+    };
+    tokio::select! {
+        () = stop => Exit::Stopped,
+        () = raft.removed() => Exit::Removed,
+        fault = raft.fault() => Exit::Failed(fault.to_string()),
+        reason = raft.diverged() => trace::fail("durability", reason),
+    }
+}
+
+/// The kernel accepts connections even while the process is paused.
+async fn accept(listener: TcpListener, server: Server) {
+    while let Ok((tcp, from)) = listener.accept().await {
+        server.raft.serve_simulated_peer(Box::new(Stream::accept(server.id, tcp, from)));
+    }
+}
+
+async fn write_wal(id: Id, mut batcher: Batcher, pushed: Arc<Notify>) {
+    let usual = config().sync_time;
+    loop {
+        batcher.set_sync_time(machine(id, |machine| machine.disk.delay).saturating_add(usual));
+        let is_due = match batcher.collect() {
+            None => {
+                _ = timeout(POLL_INTERVAL, pushed.notified()).await;
+                false
+            }
+            Some(wait) => wait.is_zero() || timeout(wait, pushed.notified()).await.is_err(),
+        };
+        if is_due {
+            disk::wait(id, usual).await;
+            batcher.write_batch();
+        }
+    }
+}
+
+async fn compact(state: State) {
+    loop {
+        let has_worked = state.store().trim_once();
+        sleep(millis(random(1..if has_worked { 30 } else { 600 }))).await;
+    }
+}
+
+/// Makes the member's clock gain on the true time. turmoil advances all clocks equally, so it gains in jumps.
+async fn drift(id: Id) {
+    let (started, true_start, tick) = (Instant::now(), trace::now(), config().tick);
+    let mut target = Duration::ZERO;
+    loop {
+        sleep(2 * POLL_INTERVAL).await;
+        target += (2 * POLL_INTERVAL).mul_f64(machine(id, |machine| machine.drift));
+        let gained = started.elapsed().saturating_sub(trace::now() - true_start);
+        if target >= gained + tick {
+            count("clock gained");
+            // A jump of one tick only ends this member's turn.
+            advance(tick + millis((target - gained).as_millis() as u64)).await;
+        }
+    }
+}
+
+struct SimulatedHost(Id);
+
+impl Simulator for SimulatedHost {
+    fn random(&self) -> u64 {
+        random(0..u64::MAX)
+    }
+
+    fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<PeerStream>> {
+        let id = self.0;
+        Box::pin(pausable(id, async move { Ok(Box::new(Stream::connect(id, address).await?) as PeerStream) }))
+    }
+
+    fn blocking_delay(&self) -> BoxFuture<'static, ()> {
+        Box::pin(disk::wait(self.0, config().sync_time))
+    }
+
+    fn poll_running(&self, context: &mut Context<'_>) -> Poll<()> {
+        world(|world| world.poll_running(self.0, context))
+    }
+}

@@ -1,0 +1,156 @@
+//! One run: rounds of faults that each end with a liveness check, and a final check that all members agree.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{Rng, SeedableRng};
+
+use crate::cluster::Cluster;
+use crate::faults::{self, Fault};
+use crate::trace::{self, count, fail, log};
+use crate::world::{Config, Id, Machine, World, config, millis, world};
+
+const ROUNDS: usize = 3;
+/// A run that takes this much real time has deadlocked.
+const REAL_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Runs a seed and exits the process.
+pub(crate) fn run(seed: u64) {
+    // tokio's `select!` and `HashMap` take their seeds from getrandom.
+    mad_turmoil::rand::set_rng(rand_next::SeedableRng::seed_from_u64(seed));
+    trace::install();
+    start_watchdog();
+    // The faults have their own generator, so a seed keeps most of them when the members' code changes.
+    let mut plan = StdRng::seed_from_u64(seed);
+    let config = Config::choose(&mut plan);
+    log(format_args!("seed {seed}: {config:?}"));
+    World::install(config, StdRng::from_rng(&mut plan));
+    let machine = || Machine { allowed_level: config.initial_level, ..Machine::default() };
+    world(|world| world.machines.extend((1..=config.size).map(|id| (id, machine()))));
+    let mut cluster = Cluster::new(config, plan.random());
+    for _ in 0..ROUNDS {
+        let targets = inject_faults(&mut cluster, &mut plan);
+        let minority = choose_minority(targets, &mut StdRng::from_rng(&mut plan));
+        check_liveness(&mut cluster, &minority);
+        // The minority's faults may take effect only when a connection times out.
+        if plan.random_ratio(1, 3) {
+            cluster.run_for(4 * config.link_unit());
+            check_liveness(&mut cluster, &minority);
+        }
+        if plan.random_ratio(3, 4) {
+            log("HEAL all");
+            cluster.heal_except(&[]);
+        }
+    }
+    check_convergence(&mut cluster);
+    trace::finish(None)
+}
+
+#[expect(clippy::disallowed_methods, reason = "a deadlock gives no event to wait for")]
+fn start_watchdog() {
+    std::thread::spawn(|| {
+        std::thread::sleep(REAL_TIME_MAX);
+        fail("deadlock", format_args!("the run has not ended after {REAL_TIME_MAX:?}"))
+    });
+}
+
+/// Returns the targets of the faults, the latest first.
+fn inject_faults(cluster: &mut Cluster, plan: &mut StdRng) -> Vec<Id> {
+    let election = config().timing.election;
+    cluster.run_for(plan.random_range(election / 2..3 * election));
+    let mut targets = Vec::new();
+    for _ in 0..plan.random_range(1..=5) {
+        if plan.random_ratio(1, 6) {
+            log("HEAL all");
+            cluster.heal_except(&[]);
+        }
+        let fault = *Fault::ALL.choose(plan).expect("faults exist");
+        targets.splice(0..0, faults::inject(cluster, fault, &mut StdRng::from_rng(plan)));
+        let pause_max = if plan.random() { millis(100) } else { 2 * election };
+        cluster.run_for(plan.random_range(Duration::ZERO..pause_max));
+    }
+    // A long outage outlasts leases and connection timeouts.
+    let hold =
+        if plan.random_ratio(1, 3) { 4 * election..8 * election } else { Duration::ZERO..2 * election };
+    cluster.run_for(plan.random_range(hold));
+    targets
+}
+
+/// Chooses the members whose faults continue. The others are a majority before and after any replacement.
+fn choose_minority(mut targets: Vec<Id>, rng: &mut StdRng) -> Vec<Id> {
+    if rng.random() {
+        targets.shuffle(rng);
+    }
+    let most = if rng.random_ratio(1, 5) { 0 } else { (config().size as usize - 1) / 2 };
+    let mut minority = Vec::new();
+    for id in targets {
+        if minority.len() < most && !minority.contains(&id) {
+            minority.push(id);
+        }
+    }
+    minority
+}
+
+/// Returns the time to restart, to notice dead connections and to catch up, plus ten election timeouts.
+fn recovery_limit() -> Duration {
+    5 * config().link_unit() + 10 * config().timing.election
+}
+
+/// Heals the majority, and requires a write through each of its members.
+fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
+    log(format_args!("HEAL all except {minority:?}"));
+    cluster.heal_except(minority);
+    let healed_at = trace::now();
+    world(|world| {
+        let leaving = world.admin.replacement.map(|replacement| replacement.old);
+        world.probe_round += 1;
+        world.probing =
+            world.members().into_iter().filter(|id| !minority.contains(id) && Some(*id) != leaving).collect();
+    });
+    if cluster.run_until(recovery_limit(), |world| world.probing.is_empty()) {
+        log(format_args!("writes resumed after {:?}", trace::now() - healed_at));
+        count(if minority.is_empty() {
+            "writes resumed after healing all"
+        } else {
+            "writes resumed after healing a majority"
+        });
+        return;
+    }
+    let stuck = world(|world| std::mem::take(&mut world.probing));
+    let revision = world(|world| world.history.revision());
+    // Raft does not relay. A member without a working path to the leader waits while that leader serves a majority.
+    let is_excused = world(|world| {
+        let is_cut_from = |leader: Id| stuck.iter().all(|id| world.network.has_fault_between(*id, leader));
+        stuck.len() <= world.members().len() / 2 && world.leader().is_some_and(is_cut_from)
+    });
+    if !is_excused || !cluster.run_until(recovery_limit(), |world| world.history.revision() > revision) {
+        fail("liveness", format_args!("no write through {stuck:?} succeeded within {:?}", recovery_limit()));
+    }
+    count("member cut off from a leader that keeps its quorum");
+}
+
+/// Heals all members, and requires the whole history in each store and each watch.
+fn check_convergence(cluster: &mut Cluster) {
+    cluster.heal_except(&[]);
+    if !cluster.run_until(2 * recovery_limit(), |world| world.admin.replacement.is_none()) {
+        fail("liveness", format_args!("{:?} did not finish", world(|world| world.admin.replacement)));
+    }
+    check_liveness(cluster, &[]);
+    world(|world| world.is_quiet = true);
+    if !cluster.run_until(recovery_limit(), has_converged) {
+        fail("convergence", "the members' stores and watches did not reach the end of the history");
+    }
+    cluster.compare_hashes();
+}
+
+fn has_converged(world: &World) -> bool {
+    let revision = world.history.revision();
+    let applied = |id: &Id| {
+        let machine = &world.machines[id];
+        let state = &machine.serving.as_ref()?.state;
+        (state.store().revision() == revision && machine.watch_from > revision).then(|| state.applied().0)
+    };
+    let indexes: Vec<_> = world.members().iter().map(applied).collect();
+    indexes.iter().all(|index| index.is_some() && *index == indexes[0])
+}
