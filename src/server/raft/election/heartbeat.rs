@@ -52,16 +52,16 @@ impl Heartbeats {
             }
             tick.tick().await;
             let now = Instant::now();
-            let (has_quorum, (synced, replicated)) = {
+            let (has_quorum, (synced, last)) = {
                 let metrics = metrics.borrow_watched();
                 (
                     !has_lost_quorum(self.me, &metrics, &self.election_timer, &self.timing),
-                    synced_indexes(self.me, &metrics),
+                    log_progress(self.me, &metrics),
                 )
             };
             if has_quorum {
                 probe = QuorumProbe::default();
-                if stall.is_stalled(now, synced, replicated, self.timing.stall_timeout()) {
+                if stall.is_stalled(now, synced, last, self.timing.stall_timeout()) {
                     self.tasks.spawn(resign(Arc::clone(&self.transfer)));
                 }
             } else if !probe.is_due(
@@ -97,13 +97,14 @@ pub(crate) fn has_lost_quorum(
     !is_sole_voter(me, metrics) && silence.is_some_and(|silence| silence > 2 * timing.election)
 }
 
-/// Returns how far this leader has synced its log, and how far the most advanced member has.
-fn synced_indexes(me: MemberId, metrics: &Metrics) -> (u64, u64) {
-    let Some(all) = &metrics.replication else { return (0, 0) };
-    (client_index(all.get(&me).copied().flatten()), client_index(all.values().copied().max().flatten()))
+/// Returns how far this leader has synced its log, and where the log ends.
+fn log_progress(me: MemberId, metrics: &Metrics) -> (u64, u64) {
+    let synced = metrics.replication.as_ref().and_then(|all| *all.get(&me)?);
+    (client_index(synced), metrics.last_log_index.map_or(0, |index| index + 1))
 }
 
-/// The leader's unsynced entries pile up in memory. If a follower is down or needs a snapshot, nothing commits either.
+/// The leader's unsynced entries pile up in memory. If a follower is down or needs data from this disk, nothing
+/// commits either.
 async fn resign(transfer: Arc<LeaderTransfer>) {
     tracing::warn!("the WAL sync is stalled; giving up leadership");
     if let Err(error) = transfer.move_to_best(transfer.timing.request_deadline()).await {
@@ -130,7 +131,7 @@ impl QuorumProbe {
     }
 }
 
-/// Detects a leader whose own WAL stands still behind that of a follower. If all disks hang, a transfer would not help.
+/// Detects a leader whose own WAL has entries to sync but makes no progress.
 #[derive(Default)]
 struct StallDetector {
     /// The synced index, and since when it has been behind.
@@ -139,9 +140,9 @@ struct StallDetector {
 
 impl StallDetector {
     /// Returns true at most once per `timeout`.
-    fn is_stalled(&mut self, now: Instant, synced: u64, replicated: u64, timeout: Duration) -> bool {
+    fn is_stalled(&mut self, now: Instant, synced: u64, last: u64, timeout: Duration) -> bool {
         let unchanged = self.behind.filter(|(index, _)| *index == synced);
-        self.behind = (synced < replicated).then(|| unchanged.unwrap_or((synced, now)));
+        self.behind = (synced < last).then(|| unchanged.unwrap_or((synced, now)));
         self.behind.take_if(|(_, since)| now - *since >= timeout).is_some()
     }
 }
@@ -160,12 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_wal_that_stands_still_behind_a_follower_is_stalled() {
+    fn only_a_wal_that_stands_still_with_unsynced_entries_is_stalled() {
         let stalled_at = |indexes: fn(u64) -> (u64, u64)| {
             let (start, mut detector) = (Instant::now(), StallDetector::default());
             (0..20).find(|second| {
-                let (synced, replicated) = indexes(u64::from(*second));
-                detector.is_stalled(start + SECOND * *second, synced, replicated, 5 * SECOND)
+                let (synced, last) = indexes(u64::from(*second));
+                detector.is_stalled(start + SECOND * *second, synced, last, 5 * SECOND)
             })
         };
         assert_eq!(stalled_at(|_| (7, 7)), None);
