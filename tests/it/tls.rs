@@ -2,6 +2,7 @@
 
 mod listeners;
 mod peers;
+mod sets;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kvorum_core::types::Revision;
 use kvorum_state::apply::Checkpoint;
 use prost::Message;
-use ring::digest::{Context, SHA256};
 
 use crate::bbolt::{Layout, Writer};
 use crate::schema::{self, LeaseRow, MemberRow, STORAGE_VERSION, bucket, setting};

@@ -3,10 +3,10 @@
 use std::io::{BufRead, Read};
 use std::path::Path;
 
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use kvorum_core::types::Revision;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::segments::Segments;
-use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use crate::bbolt::Database;
 use crate::import::{load_into, read_compacted, scan_records, validate_records};

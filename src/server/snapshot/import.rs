@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Buf, Bytes};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LeaseId, Revision};
@@ -11,7 +12,6 @@ use kvorum_state::auth::AuthImage;
 use kvorum_state::mvcc::StoredRecord;
 use kvorum_storage::segments::Segments;
 use prost::Message;
-use ring::digest::{Context, SHA256};
 
 use crate::bbolt::{Bucket, Database};
 use crate::schema::{self, LeaseRow, MemberRow, bucket, invalid_row, setting};

@@ -15,7 +15,9 @@ use crate::key_pair::KeyPair;
 use crate::reload::Reloading;
 use crate::trust::Trust;
 use crate::verifier::Verifier;
-use crate::{AllowedNames, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket, Stream, Workers};
+use crate::{
+    AllowedNames, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket, Stream, Usage, Workers,
+};
 
 /// How long a rejected client has to read the alert.
 const LINGER: Duration = Duration::from_millis(500);
@@ -50,8 +52,8 @@ impl Acceptor {
     /// Loads the files, and fails if one is unusable.
     pub fn new(options: ServerOptions, workers: Workers) -> Result<Acceptor, Error> {
         let ServerOptions { identity, verify_clients, ca, crl, allowed, protocols } = options;
-        let identity = identity.load()?;
         let trust = verify_clients.then(|| Trust::load(ca, crl, allowed)).transpose()?;
+        let identity = identity.load_checked(trust.as_ref().unwrap_or(&Trust::default()), Usage::Server)?;
         Ok(Acceptor { server: Arc::new(Server { identity, trust, protocols }), workers })
     }
 

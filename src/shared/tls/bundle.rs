@@ -8,6 +8,7 @@ use rustls::pki_types::UnixTime;
 use crate::chain::{self, Usage};
 use crate::key_pair::KeyPair;
 use crate::reload::{Contents, FromFiles};
+use crate::support::Problem;
 use crate::trust::Roots;
 use crate::{CertificateNames, Error};
 
@@ -99,6 +100,9 @@ fn describe(error: &CertificateError, usages: &[Usage]) -> String {
         (CertificateError::InvalidPurpose, [Usage::Server]) => "needs the serverAuth usage".to_owned(),
         (CertificateError::InvalidPurpose, [Usage::Client]) => "needs the clientAuth usage".to_owned(),
         (CertificateError::InvalidPurpose, _) => "needs the serverAuth and clientAuth usages".to_owned(),
-        (error, _) => format!("is invalid: {error}"),
+        (error, _) => match Problem::of(error) {
+            Some(problem) => format!("is unusable: {problem}"),
+            None => "is malformed".to_owned(),
+        },
     }
 }

@@ -1,30 +1,26 @@
-//! Certificate path validation.
+//! Certificate path validation (RFC 5280, section 6), with the choices of Go's `crypto/x509`.
 //!
-//! webpki validates ordinary certificates. It rejects three kinds that Go accepts and that etcd deployments use:
+//! A depth-first search leads from the leaf through the intermediates, in any order, to a trusted CA. Each step checks
+//! a signature and the issuer. A complete path must then satisfy the name and policy constraints of its CAs.
 //!
-//! - a certificate that is itself in the CA file (`openssl req -x509`);
-//! - an X.509 v1 certificate (`openssl x509 -req` without extensions);
-//! - a CA certificate that is used as a leaf.
-//!
-//! [`verify_unusual_leaf`] handles the last two. It does not evaluate name constraints, so it rejects every path
-//! that has them.
+//! webpki checks only the signatures, because its own search rejects much that etcd accepts (docs/decisions/0021).
 
 use std::ops::RangeInclusive;
-use std::sync::{Arc, LazyLock};
 
-use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::{CertificateError, OtherError};
-use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, RawPublicKeyEntity, VerifiedPath};
-use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version};
+use webpki::RawPublicKeyEntity;
+use x509_parser::prelude::X509Certificate;
 
-use crate::trust::{Root, Roots};
+use crate::support::{self, Problem};
+use crate::trust::Roots;
+use crate::{name_constraints, policies};
 
-/// Bounds the signature checks that one handshake can cause.
+/// The most intermediates in a path.
 const INTERMEDIATES_MAX: usize = 8;
-
-pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
-    LazyLock::new(|| rustls::crypto::ring::default_provider().signature_verification_algorithms);
+/// These two bound the work that one handshake can cause.
+const SIGNATURE_CHECKS_MAX: usize = 100;
+const NAME_COMPARISONS_MAX: usize = 250_000;
 
 /// The extended key usage that a certificate must allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +36,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError>
     }
 }
 
-/// Checks that `leaf` is valid for `usage` and chains to a root.
+/// Checks that `leaf` is valid for `usage`, and that it chains to a root or is one.
 pub(crate) fn verify(
     leaf: &X509Certificate<'_>,
     intermediates: &[CertificateDer<'_>],
@@ -53,80 +49,87 @@ pub(crate) fn verify(
     if roots.certificates.iter().any(|root| root.der.as_ref() == leaf.as_raw()) {
         return Ok(());
     }
-    let roots = roots.certificates.iter().filter(|root| root.validity.contains(&now));
-    if leaf.is_ca() || leaf.version() == X509Version::V1 {
-        return verify_unusual_leaf(leaf, intermediates, roots, usage, now);
-    }
-    let anchors: Vec<_> = roots.filter_map(|root| root.anchor.clone()).collect();
-    let check_path = |path: &VerifiedPath<'_>| {
-        let is_usable =
-            |der: &[u8]| parse(der).is_ok_and(|issuer| may_issue(&issuer) && allows(&issuer, usage));
-        let is_valid = path.intermediate_certificates().all(|issuer| is_usable(&issuer.der()));
-        is_valid.then_some(()).ok_or(webpki::Error::UnknownIssuer)
+    let intermediates: Vec<_> = intermediates.iter().map(|der| parse(der)).collect::<Result<_, _>>()?;
+    // A system has hundreds of roots, so only those that are named as an issuer are parsed.
+    let is_named =
+        |name: &[u8]| intermediates.iter().chain([leaf]).any(|child| child.issuer().as_raw() == name);
+    let roots: Vec<_> = (roots.certificates.iter())
+        .filter(|root| root.is_ca && root.validity.contains(&now) && is_named(root.subject.as_ref()))
+        .flat_map(|root| parse(&root.der))
+        .collect();
+    let mut search = Search {
+        roots: &roots,
+        intermediates: &intermediates,
+        usage,
+        now,
+        signature_checks_left: SIGNATURE_CHECKS_MAX,
+        name_comparisons_left: NAME_COMPARISONS_MAX,
     };
-    let der = CertificateDer::from(leaf.as_raw());
-    let verified = EndEntityCert::try_from(&der).and_then(|leaf| {
-        leaf.verify_for_usage(
-            ALGORITHMS.all,
-            &anchors,
-            intermediates,
-            time,
-            AnyUsage,
-            None,
-            Some(&check_path),
-        )
-        .map(drop)
-    });
-    verified.map_err(|error| match error {
-        webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
-            CertificateError::UnknownIssuer
-        }
-        webpki::Error::CertExpired { .. } => CertificateError::Expired,
-        webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
-        other => CertificateError::Other(OtherError(Arc::new(other))),
-    })
+    search.complete(&[leaf])
 }
 
-/// Leaves the usage to [`allows`], because webpki does not honor anyExtendedKeyUsage.
-struct AnyUsage;
-
-impl ExtendedKeyUsageValidator for AnyUsage {
-    fn validate(&self, _: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
-        Ok(())
-    }
-}
-
-/// Follows the intermediates in the order in which they were sent.
-fn verify_unusual_leaf<'a>(
-    leaf: &X509Certificate<'_>,
-    intermediates: &[CertificateDer<'_>],
-    roots: impl Iterator<Item = &'a Root>,
+/// In a path, the leaf comes first and each certificate is followed by its issuer.
+struct Search<'a> {
+    roots: &'a [X509Certificate<'a>],
+    intermediates: &'a [X509Certificate<'a>],
     usage: Usage,
     now: i64,
-) -> Result<(), CertificateError> {
-    let roots: Vec<_> =
-        roots.filter(|root| root.anchor.is_some()).flat_map(|root| parse(&root.der)).collect();
-    let intermediates: Vec<_> =
-        intermediates.iter().take(INTERMEDIATES_MAX).map(|der| parse(der)).collect::<Result<_, _>>()?;
-    let (mut child, mut depth) = (leaf, 0);
-    while !roots.iter().any(|root| has_issued(root, child, depth)) {
-        let issuer =
-            intermediates.get(depth).filter(|issuer| may_issue(issuer) && has_issued(issuer, child, depth));
-        child = issuer.ok_or(CertificateError::UnknownIssuer)?;
-        check_certificate(child, usage, now)?;
-        depth += 1;
-    }
-    Ok(())
+    signature_checks_left: usize,
+    name_comparisons_left: usize,
 }
 
-/// `depth` is the number of intermediates below `issuer`.
-fn has_issued(issuer: &X509Certificate<'_>, child: &X509Certificate<'_>, depth: usize) -> bool {
-    let depth_max =
-        issuer.basic_constraints().ok().flatten().and_then(|basic| basic.value.path_len_constraint);
-    issuer.subject().as_raw() == child.issuer().as_raw()
-        && depth_max.is_none_or(|max| depth <= max as usize)
-        && matches!(issuer.name_constraints(), Ok(None))
-        && has_signed(issuer, ALGORITHMS.all, child.tbs_certificate.as_ref(), &child.signature_value.data)
+impl<'a> Search<'a> {
+    /// Succeeds if any continuation of `path` is valid. Otherwise returns the first specific error.
+    fn complete(&mut self, path: &[&'a X509Certificate<'a>]) -> Result<(), CertificateError> {
+        let child = path[path.len() - 1];
+        let intermediates = if path.len() <= INTERMEDIATES_MAX { self.intermediates } else { &[] };
+        let roots = self.roots.iter().map(|root| (root, true));
+        let mut error = CertificateError::UnknownIssuer;
+        for (issuer, is_root) in roots.chain(intermediates.iter().map(|issuer| (issuer, false))) {
+            let is_candidate = issuer.subject().as_raw() == child.issuer().as_raw()
+                && (is_root || may_issue(issuer))
+                && path.iter().all(|earlier| earlier.as_raw() != issuer.as_raw());
+            if !is_candidate {
+                continue;
+            }
+            match self.try_issuer(path, issuer, is_root) {
+                Ok(()) => return Ok(()),
+                Err(cause) if matches!(error, CertificateError::UnknownIssuer) => error = cause,
+                Err(_) => {}
+            }
+        }
+        Err(error)
+    }
+
+    fn try_issuer(
+        &mut self,
+        below: &[&'a X509Certificate<'a>],
+        issuer: &'a X509Certificate<'a>,
+        is_root: bool,
+    ) -> Result<(), CertificateError> {
+        let (leaf, child) = (below[0], below[below.len() - 1]);
+        self.signature_checks_left = (self.signature_checks_left.checked_sub(1))
+            .ok_or_else(|| Problem::new(leaf, "has too many possible issuers; send only its own chain"))?;
+        let algorithms = support::signature_algorithms(child)?;
+        support::check_key(issuer)?;
+        if !has_signed(issuer, &algorithms, child.tbs_certificate.as_ref(), &child.signature_value.data) {
+            return Err(CertificateError::UnknownIssuer);
+        }
+        let basic = issuer.basic_constraints().ok().flatten();
+        if let Some(max) = basic.and_then(|basic| basic.value.path_len_constraint)
+            && below.len() - 1 > max as usize
+        {
+            let problem = format!("allows at most {max} intermediate CAs below it; use a shorter chain");
+            return Err(Problem::new(issuer, problem).into());
+        }
+        let path = [below, &[issuer]].concat();
+        if !is_root {
+            check_certificate(issuer, self.usage, self.now)?;
+            return self.complete(&path);
+        }
+        name_constraints::check(&path, &mut self.name_comparisons_left)?;
+        Ok(policies::check(below)?)
+    }
 }
 
 /// Returns whether `signature` is valid for the signer's key under one of the algorithms.
@@ -148,17 +151,8 @@ fn check_certificate(
     usage: Usage,
     now: i64,
 ) -> Result<(), CertificateError> {
-    use ParsedExtension::{BasicConstraints, CertificatePolicies, ExtendedKeyUsage, KeyUsage};
-    use ParsedExtension::{NameConstraints, SubjectAlternativeName};
-    let is_understood = certificate.iter_extensions().all(|extension| match extension.parsed_extension() {
-        BasicConstraints(_)
-        | CertificatePolicies(_)
-        | ExtendedKeyUsage(_)
-        | KeyUsage(_)
-        | NameConstraints(_)
-        | SubjectAlternativeName(_) => true,
-        _ => !extension.critical,
-    });
+    support::check_key(certificate)?;
+    support::check_extensions(certificate)?;
     let validity = validity(certificate);
     if now < *validity.start() {
         Err(CertificateError::NotValidYet)
@@ -166,8 +160,6 @@ fn check_certificate(
         Err(CertificateError::Expired)
     } else if !allows(certificate, usage) {
         Err(CertificateError::InvalidPurpose)
-    } else if !is_understood {
-        Err(CertificateError::UnhandledCriticalExtension)
     } else {
         Ok(())
     }

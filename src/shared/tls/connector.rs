@@ -19,7 +19,7 @@ use crate::trust::Trust;
 use crate::verifier::SkipVerification;
 use crate::{
     AllowedNames, Bundle, CertificateRejection, Error, FileStatus, KeyPairFiles, Protocol, Protocols, Socket,
-    Stream, Workers, explain,
+    Stream, Usage, Workers, explain,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,8 @@ impl Connector {
             true => Trust::default(),
             false => Trust::load(options.ca.clone(), options.crl.clone(), options.allowed.clone())?,
         };
-        let identity = options.identity.as_ref().map(KeyPairFiles::load).transpose()?;
+        let identity =
+            options.identity.as_ref().map(|files| files.load_checked(&trust, Usage::Client)).transpose()?;
         Ok(Connector { client: Arc::new(Client { options, identity, trust }), workers: None })
     }
 

@@ -1,5 +1,7 @@
 //! Errors, and explanations of rustls's handshake errors.
 
+use crate::support::Problem;
+
 /// An unusable file or setting. The message names it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -12,11 +14,18 @@ const MEANINGS: &[(&str, &str)] = &[
     // The issuer has the name of a trusted CA but another key.
     ("BadSignature", "the server's certificate is not signed by a trusted CA"),
     ("NotValidForName", "the server's certificate has none of the allowed names"),
+    ("certificate: Expired", "the server's certificate or one of its CAs has expired"),
+    ("certificate: NotValidYet", "the server's certificate or one of its CAs is not valid yet"),
+    ("certificate: InvalidPurpose", "the server's certificate lacks the serverAuth extended key usage"),
+    ("certificate: Revoked", "the server's certificate has been revoked"),
+    ("certificate: BadEncoding", "the server's certificate is malformed"),
     ("CertificateRequired", "the server requires a client certificate"),
     ("CertificateRevoked", "the client certificate has been revoked"),
     ("CertificateExpired", "the client certificate has expired or is not yet valid"),
     ("UnsupportedCertificate", "the client certificate lacks the clientAuth extended key usage"),
     ("BadCertificate", "the client certificate is missing or was rejected"),
+    ("CertificateUnknown", "the server rejected the client certificate; its log has the reason"),
+    ("alert: DecryptError", "the server could not verify a signature of the client"),
     ("UnknownCA", "the server does not trust the CA of the client certificate"),
     ("NoApplicationProtocol", "the server does not serve this protocol now; it may be starting or stopping"),
     ("InvalidContentType", "the server does not use TLS; use http://"),
@@ -34,15 +43,33 @@ pub fn explain(text: &str) -> String {
     }
 }
 
+/// Describes an error in a client's handshake.
+pub(crate) fn describe_for_client(error: &rustls::Error) -> String {
+    if let rustls::Error::InvalidCertificate(cause) = error
+        && let Some(problem) = Problem::of(cause)
+    {
+        return format!("the server's certificate was rejected: {problem}");
+    }
+    explain(&error.to_string())
+}
+
 /// Describes a server's handshake error in the words of Go's TLS stack, which etcd's runbooks quote.
 pub(crate) fn describe_rejection(error: &rustls::Error) -> String {
-    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, NoCertificatesPresented};
+    use rustls::Error::{
+        AlertReceived, InvalidCertificate, InvalidMessage, NoCertificatesPresented, PeerIncompatible,
+    };
     use rustls::{AlertDescription as Alert, CertificateError as Certificate};
     let text = match error {
         AlertReceived(Alert::BadCertificate) => "remote error: tls: bad certificate",
         AlertReceived(Alert::UnknownCA) => "remote error: tls: unknown certificate authority",
         AlertReceived(Alert::CertificateExpired) => "remote error: tls: expired certificate",
         AlertReceived(Alert::CertificateRevoked) => "remote error: tls: revoked certificate",
+        AlertReceived(Alert::CertificateUnknown) => "remote error: tls: unknown certificate",
+        AlertReceived(Alert::UnsupportedCertificate) => "remote error: tls: unsupported certificate",
+        AlertReceived(Alert::DecryptError) => "remote error: tls: error decrypting message",
+        PeerIncompatible(rustls::PeerIncompatible::NoSignatureSchemesInCommon) => {
+            "tls: peer doesn't support any of the certificate's signature algorithms"
+        }
         NoCertificatesPresented => "tls: client didn't provide a certificate",
         InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
             "tls: first record does not look like a TLS handshake"
@@ -60,6 +87,10 @@ pub(crate) fn describe_rejection(error: &rustls::Error) -> String {
             "client certificate authentication failed: it has none of the allowed names"
         }
         InvalidCertificate(Certificate::Revoked) => "certificate revoked",
+        InvalidCertificate(Certificate::BadEncoding) => "x509: malformed certificate",
+        InvalidCertificate(cause) if let Some(problem) = Problem::of(cause) => {
+            return format!("x509: {problem}");
+        }
         other => return format!("tls: {other}"),
     };
     text.to_owned()

@@ -8,14 +8,19 @@ mod acceptor;
 mod bundle;
 mod chain;
 mod connector;
+mod der;
 mod error;
 mod key_pair;
+mod name_constraints;
 mod names;
+mod policies;
+mod private_key;
 mod protocols;
 mod rejection;
 mod reload;
 mod self_signed;
 mod stream;
+mod support;
 #[cfg(test)]
 mod tests;
 mod trust;
@@ -30,6 +35,8 @@ pub use connector::{ClientOptions, Connector};
 pub use error::{Error, explain};
 pub use key_pair::KeyPairFiles;
 pub use names::{AllowedNames, CertificateNames};
+#[doc(hidden)]
+pub use private_key::parse_private_key;
 pub use protocols::{Protocol, Protocols};
 pub use rejection::{CertificateRejection, Side};
 pub use reload::{FileStatus, digest};

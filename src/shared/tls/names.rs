@@ -54,7 +54,7 @@ impl CertificateNames {
 }
 
 /// Older OpenSSL configurations write names such as `kube_apiserver` as T61String or BMPString.
-fn decode(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+pub(crate) fn decode(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let value = attribute.attr_value();
     match value.tag() {
         Tag::T61String => Some(value.data.iter().copied().map(char::from).collect()),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
@@ -99,7 +99,7 @@ impl Protocols {
     }
 
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
-        let mut provider = ring::default_provider();
+        let mut provider = aws_lc_rs::default_provider();
         if !self.suites.is_empty() {
             provider
                 .cipher_suites
@@ -121,7 +121,7 @@ fn parse_version(text: &str) -> Result<Option<&'static SupportedProtocolVersion>
 fn parse_suite(name: &str) -> Result<rustls::SupportedCipherSuite, Error> {
     // Older Go releases named these suites without the hash.
     let iana_name = if name.ends_with("WITH_CHACHA20_POLY1305") { &format!("{name}_SHA256") } else { name };
-    let mut suites = ring::ALL_CIPHER_SUITES.iter().copied();
+    let mut suites = aws_lc_rs::ALL_CIPHER_SUITES.iter().copied();
     suites
         .find(|suite| suite.suite().as_str().is_some_and(|own| own.replace("TLS13_", "TLS_") == iana_name))
         .ok_or_else(|| Error(format!("unexpected TLS cipher suite {name:?}")))

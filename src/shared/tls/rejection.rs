@@ -4,7 +4,7 @@ use std::io;
 
 use rustls::AlertDescription as Alert;
 
-use crate::explain;
+use crate::error::describe_for_client;
 
 /// The side of a connection that presented a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,8 @@ impl CertificateRejection {
         if let Some(rejection) = cause.downcast_ref::<Self>() {
             return Some(rejection.clone());
         }
-        let rejected = match cause.downcast_ref()? {
+        let cause = cause.downcast_ref()?;
+        let rejected = match cause {
             rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented => Side::Server,
             rustls::Error::AlertReceived(
                 Alert::AccessDenied
@@ -46,6 +47,6 @@ impl CertificateRejection {
             ) => Side::Client,
             _ => return None,
         };
-        Some(Self { rejected, message: explain(&error.to_string()) })
+        Some(Self { rejected, message: describe_for_client(cause) })
     }
 }

@@ -29,7 +29,7 @@ pub struct FileStatus {
 
 /// Returns the SHA-256 hash of a file's contents in hexadecimal.
 pub fn digest(contents: &[u8]) -> String {
-    ring::digest::digest(&ring::digest::SHA256, contents)
+    aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, contents)
         .as_ref()
         .iter()
         .map(|byte| format!("{byte:02x}"))
@@ -80,8 +80,12 @@ pub(crate) struct Reloading<T, const N: usize = 1> {
     paths: [PathBuf; N],
     /// The value came from memory, and `paths` are only labels.
     is_fixed: bool,
+    check: Option<Check<T>>,
     state: Mutex<State<T>>,
 }
+
+/// A condition on a value that depends on other files.
+type Check<T> = Box<dyn Fn(&T) -> Result<(), Error> + Send + Sync>;
 
 struct State<T> {
     last_read: Result<Vec<Contents>, Error>,
@@ -93,7 +97,12 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
     pub(crate) fn load(paths: [PathBuf; N]) -> Result<Self, Error> {
         let last_read = Self::read(&paths);
         let value = Self::parse(&last_read)?;
-        Ok(Self { paths, is_fixed: false, state: Mutex::new(State { last_read, value, error: None }) })
+        Ok(Self {
+            paths,
+            is_fixed: false,
+            check: None,
+            state: Mutex::new(State { last_read, value, error: None }),
+        })
     }
 
     /// Returns a value that never reloads.
@@ -101,33 +110,58 @@ impl<T: FromFiles<N>, const N: usize> Reloading<T, N> {
         let paths = files.each_ref().map(|file| file.path.clone());
         let last_read = Ok(files.into());
         let value = Self::parse(&last_read)?;
-        Ok(Self { paths, is_fixed: true, state: Mutex::new(State { last_read, value, error: None }) })
+        Ok(Self {
+            paths,
+            is_fixed: true,
+            check: None,
+            state: Mutex::new(State { last_read, value, error: None }),
+        })
+    }
+
+    /// Requires the current value and every later one to pass `check`.
+    pub(crate) fn with_check(
+        mut self,
+        check: impl Fn(&T) -> Result<(), Error> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
+        check(&self.state.get_mut().value)?;
+        Ok(Self { check: Some(Box::new(check)), ..self })
     }
 
     /// Rereads the files and returns the value to use. Each change is logged once.
     pub(crate) fn get(&self) -> Arc<T> {
+        self.refresh(false)
+    }
+
+    /// `retry` also reconsiders unchanged files that were refused, because the check may pass by now.
+    fn refresh(&self, retry: bool) -> Arc<T> {
         // Reading under the lock keeps an older read from replacing a newer one.
         let mut state = self.state.lock();
         if self.is_fixed {
             return Arc::clone(&state.value);
         }
         let read = Self::read(&self.paths);
-        if read != state.last_read {
+        let has_changed = read != state.last_read;
+        if has_changed || (retry && state.error.is_some()) {
             let file = self.paths[0].display();
-            state.error = Self::parse(&read).map(|value| state.value = value).err();
+            let checked = Self::parse(&read).and_then(|value| {
+                self.check.iter().try_for_each(|check| check(&value))?;
+                Ok(value)
+            });
+            state.error = checked.map(|value| state.value = value).err();
             state.last_read = read;
             match &state.error {
                 None => tracing::info!(%file, "reloaded TLS file"),
-                Some(error) => {
+                Some(error) if has_changed => {
                     tracing::warn!(%file, %error, "failed to reload TLS file; keeping the previous contents");
                 }
+                Some(_) => {}
             }
         }
         Arc::clone(&state.value)
     }
 
     pub(crate) fn status(&self) -> FileStatus {
-        let not_after = self.get().not_after();
+        let not_after = self.refresh(true).not_after();
         let state = self.state.lock();
         let in_use = state.last_read.as_ref().ok().filter(|_| state.error.is_none());
         let digest = in_use.map(|files| digest(&files[0].bytes));

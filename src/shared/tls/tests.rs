@@ -6,15 +6,17 @@ use std::path::{Path, PathBuf};
 
 use rcgen::ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, GeneralSubtree};
-use rcgen::{IsCa, KeyPair, KeyUsagePurpose, NameConstraints, date_time_ymd};
+use rcgen::{CidrSubnet, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, SanType, date_time_ymd};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 
 use super::*;
+use crate::reload::FromFiles;
 
 type Issued = CertifiedIssuer<'static, KeyPair>;
 type Edit = fn(&mut CertificateParams);
@@ -108,17 +110,46 @@ async fn handshake((acceptor, connector): &(Acceptor, Connector)) -> String {
     }
 }
 
-#[tokio::test]
-async fn ordinary_and_ca_leaves_follow_the_same_rules() {
-    let unknown_critical: Edit = |params| {
-        let mut extension = CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]);
-        extension.set_criticality(true);
-        params.custom_extensions.push(extension);
+/// Verifies a client's chain. A connector would refuse to load some invalid ones.
+fn verify(chain: &[&Issued], roots: &[&Issued]) -> Result<(), String> {
+    let bytes = roots.iter().map(|root| root.pem()).collect::<String>().into_bytes();
+    let roots =
+        trust::Roots::parse([&reload::Contents { path: "ca".into(), bytes }]).map_err(|error| error.0)?;
+    let intermediates: Vec<_> = chain[1..].iter().map(|issued| issued.der().clone()).collect();
+    let leaf = chain::parse(chain[0].der()).unwrap();
+    chain::verify(&leaf, &intermediates, &roots, Usage::Client, UnixTime::now())
+        .map_err(|error| error::describe_rejection(&error.into()))
+}
+
+fn add_critical(params: &mut CertificateParams, oid: &[u64], value: &[u8]) {
+    let mut extension = CustomExtension::from_oid_content(oid, value.to_vec());
+    extension.set_criticality(true);
+    params.custom_extensions.push(extension);
+}
+
+fn constrain(params: &mut CertificateParams, permitted: &[GeneralSubtree], excluded: &[GeneralSubtree]) {
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: permitted.to_vec(),
+        excluded_subtrees: excluded.to_vec(),
+    });
+}
+
+const FOR_OTHER_HOSTS: Edit =
+    |params| constrain(params, &[GeneralSubtree::DnsName("other.test".into())], &[]);
+
+#[test]
+fn ordinary_and_ca_leaves_follow_the_same_rules() {
+    let unknown_critical: Edit = |params| add_critical(params, &[1, 2, 3], &[5, 0]);
+    let repeated: Edit = |params| (0..2).for_each(|_| add_critical(params, &[2, 5, 29, 54], &[2, 1, 0]));
+    let for_localhost: Edit = |params| constrain(params, &[GeneralSubtree::DnsName("localhost".into())], &[]);
+    let other_host: Edit =
+        |params| params.subject_alt_names = vec![SanType::DnsName("a".try_into().unwrap())];
+    let malformed_constraint: Edit = |params| add_critical(params, &[2, 5, 29, 30], &[0x30, 3, 0xa1, 1, 0]);
+    let without_10: Edit = |params| {
+        constrain(params, &[], &[GeneralSubtree::IpAddress(CidrSubnet::from_v4_prefix([10, 0, 0, 0], 8))]);
     };
-    let constrained: Edit = |params| {
-        let permitted_subtrees = vec![GeneralSubtree::DnsName("other.test".to_owned())];
-        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
-    };
+    let mapped_10: Edit =
+        |params| params.subject_alt_names = vec![SanType::IpAddress("::ffff:10.0.0.1".parse().unwrap())];
     let no_cert_sign: Edit = |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     // The edits apply to the root, the upper of two intermediates, and the leaf.
     let cases: &[(&str, [Edit; 3], bool)] = &[
@@ -134,7 +165,25 @@ async fn ordinary_and_ca_leaves_follow_the_same_rules() {
         ("intermediate is no CA", [KEEP, NOT_CA, KEEP], false),
         ("intermediate for servers", [KEEP, SERVER_ONLY, KEEP], false),
         ("intermediate may not sign", [KEEP, no_cert_sign, KEEP], false),
-        ("constrained intermediate", [KEEP, constrained, KEEP], false),
+        ("constrained intermediate", [KEEP, FOR_OTHER_HOSTS, KEEP], false),
+        ("satisfied constraints", [for_localhost, for_localhost, KEEP], true),
+        ("constraint on an intermediate's name", [for_localhost, other_host, KEEP], false),
+        ("malformed constraint", [KEEP, malformed_constraint, KEEP], false),
+        ("malformed constraint in the root", [malformed_constraint, KEEP, KEEP], false),
+        ("constraint on other kinds of name", [without_10, KEEP, KEEP], true),
+        ("excluded address in IPv6 form", [without_10, KEEP, mapped_10], false),
+        ("critical extension in an intermediate", [KEEP, unknown_critical, KEEP], false),
+        ("repeated extension", [KEEP, repeated, KEEP], false),
+        (
+            "root allows the path",
+            [|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(2)), KEEP, KEEP],
+            true,
+        ),
+        (
+            "root forbids the path",
+            [|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)), KEEP, KEEP],
+            false,
+        ),
         (
             "long path",
             [KEEP, |params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), KEEP],
@@ -142,21 +191,121 @@ async fn ordinary_and_ca_leaves_follow_the_same_rules() {
         ),
         ("expired root", [EXPIRED, KEEP, KEEP], false),
         ("root is no CA", [NOT_CA, KEEP, KEEP], false),
-        ("constrained root", [constrained, KEEP, KEEP], false),
+        ("constrained root", [FOR_OTHER_HOSTS, KEEP, KEEP], false),
     ];
-    let fixture = Fixture::new();
-    let sides = fixture.load();
     for (name, [root, upper, leaf], is_accepted) in cases {
         let root = issue("root", None, &[CA, *root]);
         let upper = issue("upper", Some(&root), &[CA, *upper]);
         let lower = issue("lower", Some(&upper), &[CA]);
-        write(&fixture.path("client-ca"), &[&root]);
         for kind in [NOT_CA, CA] {
-            write(&fixture.path("client"), &[&issue("leaf", Some(&lower), &[kind, *leaf]), &lower, &upper]);
-            let outcome = handshake(&sides).await;
-            assert_eq!(outcome == "leaf reached server", *is_accepted, "{name}: {outcome}");
+            let leaf = issue("leaf", Some(&lower), &[kind, *leaf]);
+            for chain in [&[&leaf, &lower, &upper][..], &[&leaf, &root, &upper, &lower]] {
+                let outcome = verify(chain, &[&root]);
+                assert_eq!(outcome.is_ok(), *is_accepted, "{name}: {outcome:?}");
+            }
         }
     }
+}
+
+#[test]
+fn a_required_policy_must_run_through_the_whole_path() {
+    const ONE: Edit = |params| add_critical(params, &[2, 5, 29, 32], b"\x30\x06\x30\x04\x06\x02\x2a\x01");
+    const TWO: Edit = |params| add_critical(params, &[2, 5, 29, 32], b"\x30\x06\x30\x04\x06\x02\x2a\x02");
+    const ANY: Edit =
+        |params| add_critical(params, &[2, 5, 29, 32], b"\x30\x08\x30\x06\x06\x04\x55\x1d\x20\x00");
+    const REQUIRE: Edit = |params| add_critical(params, &[2, 5, 29, 36], b"\x30\x03\x80\x01\x01");
+    const REQUIRE_LATER: Edit = |params| add_critical(params, &[2, 5, 29, 36], b"\x30\x03\x80\x01\x02");
+    const INHIBIT_ANY: Edit = |params| add_critical(params, &[2, 5, 29, 54], &[2, 1, 0]);
+    const MAP_ONE_TO_TWO: Edit =
+        |params| add_critical(params, &[2, 5, 29, 33], b"\x30\x0a\x30\x08\x06\x02\x2a\x01\x06\x02\x2a\x02");
+    let cases: &[(&[Edit], Edit, bool)] = &[
+        (&[ONE, INHIBIT_ANY, MAP_ONE_TO_TWO], TWO, true),
+        (&[ONE, REQUIRE_LATER], KEEP, true),
+        (&[ONE, REQUIRE], ONE, true),
+        (&[ANY, REQUIRE], TWO, true),
+        (&[ONE, REQUIRE], ANY, true),
+        (&[ONE, REQUIRE], TWO, false),
+        (&[ONE, REQUIRE], KEEP, false),
+        (&[REQUIRE], ONE, false),
+        (&[ANY, REQUIRE, INHIBIT_ANY], ANY, false),
+        (&[ONE, REQUIRE, MAP_ONE_TO_TWO], ONE, false),
+    ];
+    let root = issue("root", None, &[CA]);
+    for (case, (edits, leaf, is_accepted)) in cases.iter().enumerate() {
+        let ca = issue("ca", Some(&root), &[edits, &[CA][..]].concat());
+        let outcome = verify(&[&issue("leaf", Some(&ca), &[*leaf]), &ca], &[&root]);
+        assert_eq!(outcome.is_ok(), *is_accepted, "case {case}: {outcome:?}");
+        assert!(outcome.err().is_none_or(|error| error.contains("requires an explicit policy")));
+    }
+}
+
+#[test]
+fn the_search_tries_every_issuer_within_its_limit() {
+    let (root, untrusted) = (issue("root", None, &[CA]), issue("untrusted", None, &[CA]));
+    let ca = issue("ca", Some(&root), &[CA]);
+    let leaf = issue("leaf", Some(&ca), &[]);
+    let cross_sign = |issuer: &Issued, edit: Edit| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "ca");
+        [CA, edit].iter().for_each(|edit| edit(&mut params));
+        Issued::signed_by(params, KeyPair::from_pem(&ca.key().serialize_pem()).unwrap(), issuer).unwrap()
+    };
+    let (foreign, expired) = (cross_sign(&untrusted, KEEP), cross_sign(&root, EXPIRED));
+    assert_eq!(verify(&[&leaf, &foreign, &untrusted, &expired, &ca], &[&root]), Ok(()));
+    assert!(verify(&[&leaf, &foreign, &untrusted, &expired], &[&root]).unwrap_err().contains("expired"));
+    // Each of these is an issuer of all the others.
+    let cycle: Vec<_> = (0..12).map(|_| cross_sign(&ca, KEEP)).collect();
+    let chain: Vec<_> = [&leaf].into_iter().chain(&cycle).collect();
+    assert!(verify(&chain, &[&root]).unwrap_err().contains("too many possible issuers"));
+}
+
+#[tokio::test]
+async fn a_reloaded_certificate_that_breaks_a_constraint_waits_until_the_ca_allows_it() {
+    let fixture = Fixture::new();
+    let sides = fixture.load();
+    let constrained = issue("new", None, &[CA, FOR_OTHER_HOSTS]);
+    write(&fixture.path("client-ca"), &[&fixture.ca, &constrained]);
+    write(&fixture.path("server"), &[&issue("renewed", Some(&constrained), &[])]);
+    assert_eq!(handshake(&sides).await, "client reached server");
+    let errors = || sides.0.reload().into_iter().filter_map(|file| Some(file.error?.0)).collect::<String>();
+    assert!(errors().contains("the name constraints of CN=new do not permit"), "{}", errors());
+
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "new");
+    CA(&mut params);
+    let unconstrained =
+        Issued::self_signed(params, KeyPair::from_pem(&constrained.key().serialize_pem()).unwrap());
+    for file in ["client-ca", "server-ca"] {
+        write(&fixture.path(file), &[&fixture.ca, unconstrained.as_ref().unwrap()]);
+    }
+    assert_eq!(errors(), "");
+    assert_eq!(handshake(&sides).await, "client reached renewed");
+}
+
+#[tokio::test]
+async fn p521_keys_work_with_both_versions() {
+    for version in ["TLS1.2", "TLS1.3"] {
+        let mut fixture = Fixture::new();
+        fixture.server.protocols = Protocols::parse(version, version, &[]).unwrap();
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, "p521");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
+        let issued = Issued::signed_by(params, key, &fixture.ca).unwrap();
+        ["client", "server"].iter().for_each(|file| write(&fixture.path(file), &[&issued]));
+        fixture.expect("p521 reached p521").await;
+    }
+}
+
+#[test]
+fn an_http_client_gets_a_rejection_in_words() {
+    let fixture = Fixture::new();
+    let ca = issue("ca", None, &[CA, FOR_OTHER_HOSTS]);
+    write(&fixture.path("server-ca"), &[&ca]);
+    let (leaf, name) = (issue("leaf", Some(&ca), &[]), "localhost".try_into().unwrap());
+    let trust = WebTrust::load(Some(fixture.path("server-ca"))).unwrap();
+    let error =
+        trust.verify_server_cert(leaf.der(), &[], &name, &[], UnixTime::now()).unwrap_err().to_string();
+    assert!(error.contains("rejected: certificate CN=leaf has the DNS name \"localhost\""), "{error}");
 }
 
 #[tokio::test]
@@ -199,7 +348,7 @@ async fn a_certificate_without_its_key_is_rejected() {
             let key = PrivateKeyDer::from_pem_file(fixture.path(key)).unwrap();
             let chain = vec![CertificateDer::from_pem_file(fixture.path("client")).unwrap()];
             let pair =
-                CertifiedKey::new(chain, rustls::crypto::ring::sign::any_supported_type(&key).unwrap());
+                CertifiedKey::new(chain, rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap());
             let config = rustls::ClientConfig::builder_with_protocol_versions(&[version])
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(verifier::SkipVerification))
@@ -280,7 +429,7 @@ async fn a_bad_file_is_reported_and_the_previous_one_stays_in_use() {
         (renewed.pem()[..100].to_owned(), "truncated or malformed"),
         (renewed.pem(), "contains no PEM private key"),
         (key("ENCRYPTED PRIVATE KEY"), "an encrypted private key"),
-        (key("PRIVATE KEY"), "an unsupported private key"),
+        (key("PRIVATE KEY"), "malformed private key"),
         (renewed.pem() + &fixture.ca.key().serialize_pem(), "does not match the certificate"),
     ] {
         fs::write(fixture.path("server"), contents).unwrap();

@@ -7,12 +7,13 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::DistinguishedName;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::prelude::{X509Certificate, X509Version};
 
 use crate::reload::{Contents, FromFiles, Reloading};
+use crate::support::{self, Problem};
 use crate::verifier::Verifier;
-use crate::{AllowedNames, Error, FileStatus, chain};
+use crate::{AllowedNames, Error, FileStatus, chain, name_constraints};
 
 /// The names of more CAs than this might not fit in a handshake message.
 const HINTS_MAX: usize = 64;
@@ -21,7 +22,7 @@ const HINTS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     /// None selects the system's CAs.
-    roots: Option<Reloading<Roots>>,
+    roots: Option<Arc<Reloading<Roots>>>,
     revoked: Option<Reloading<RevokedSerials>>,
     allowed: AllowedNames,
 }
@@ -33,14 +34,18 @@ impl Trust {
         allowed: AllowedNames,
     ) -> Result<Trust, Error> {
         Ok(Trust {
-            roots: ca.map(|path| Reloading::load([path])).transpose()?,
+            roots: ca.map(|path| Reloading::load([path]).map(Arc::new)).transpose()?,
             revoked: crl.map(|path| Reloading::load([path])).transpose()?,
             allowed,
         })
     }
 
     pub(crate) fn fixed(ca: Contents) -> Result<Trust, Error> {
-        Ok(Trust { roots: Some(Reloading::fixed([ca])?), ..Trust::default() })
+        Ok(Trust { roots: Some(Arc::new(Reloading::fixed([ca])?)), ..Trust::default() })
+    }
+
+    pub(crate) fn ca_file(&self) -> Option<Arc<Reloading<Roots>>> {
+        self.roots.clone()
     }
 
     /// Returns a verifier for one handshake.
@@ -54,7 +59,7 @@ impl Trust {
     }
 
     pub(crate) fn status(&self) -> impl Iterator<Item = FileStatus> {
-        self.roots.iter().map(Reloading::status).chain(self.revoked.iter().map(Reloading::status))
+        self.roots.iter().map(|roots| roots.status()).chain(self.revoked.iter().map(Reloading::status))
     }
 }
 
@@ -68,24 +73,25 @@ pub(crate) struct Roots {
 #[derive(Debug)]
 pub(crate) struct Root {
     pub(crate) der: CertificateDer<'static>,
-    /// None if the certificate is not a CA, and so vouches only for itself.
-    pub(crate) anchor: Option<TrustAnchor<'static>>,
+    /// Otherwise the certificate vouches only for itself.
+    pub(crate) is_ca: bool,
     /// In Unix seconds.
     pub(crate) validity: RangeInclusive<i64>,
-    subject: DistinguishedName,
+    pub(crate) subject: DistinguishedName,
+    /// Why no certificate can be verified with this one.
+    problem: Option<Problem>,
 }
 
 impl Root {
     fn parse(der: &CertificateDer<'static>) -> Result<Root, String> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).map_err(|error| error.to_string())?;
-        let anchor = match chain::may_issue(&parsed) || parsed.version() == X509Version::V1 {
-            true => {
-                Some(webpki::anchor_from_trusted_cert(der).map_err(|error| error.to_string())?.to_owned())
-            }
-            false => None,
-        };
-        let subject = parsed.subject().as_raw().to_vec().into();
-        Ok(Root { der: der.clone(), anchor, validity: chain::validity(&parsed), subject })
+        Ok(Root {
+            der: der.clone(),
+            is_ca: chain::may_issue(&parsed) || parsed.version() == X509Version::V1,
+            validity: chain::validity(&parsed),
+            subject: parsed.subject().as_raw().to_vec().into(),
+            problem: support::check_key(&parsed).and_then(|()| name_constraints::check_syntax(&parsed)).err(),
+        })
     }
 }
 
@@ -114,6 +120,11 @@ impl FromFiles<1> for Roots {
         let certificates: Result<Vec<_>, _> = file.certificates()?.iter().map(Root::parse).collect();
         let certificates = certificates
             .map_err(|error| file.error(format!("contains an invalid CA certificate: {error}")))?;
+        // A bundle may keep a retired CA beside those in use.
+        let problems: Option<Vec<_>> = certificates.iter().map(|root| root.problem.as_ref()).collect();
+        if let Some([problem, ..]) = problems.as_deref() {
+            return Err(file.error(format!("contains no usable CA: {problem}")));
+        }
         let hinted = if certificates.len() <= HINTS_MAX { certificates.as_slice() } else { &[] };
         Ok(Roots { hints: hinted.iter().map(|root| root.subject.clone()).collect(), certificates })
     }

@@ -7,7 +7,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
 
-use crate::chain::{self, ALGORITHMS, Usage};
+use crate::chain::{self, Usage};
+use crate::support::{self, ALGORITHMS};
 use crate::trust::{RevokedSerials, Roots};
 use crate::{AllowedNames, CertificateNames};
 
@@ -35,11 +36,7 @@ impl Verifier {
         let names = CertificateNames::of(&leaf);
         // The certificate is not trusted yet, so it must not decide the length of a log line.
         self.presented.get_or_init(|| {
-            format!(
-                "CN={:.64}, serial {:.40}",
-                names.common_name.escape_debug().to_string(),
-                leaf.serial.to_str_radix(16)
-            )
+            format!("{}, serial {:.40}", support::label(&leaf), leaf.serial.to_str_radix(16))
         });
         chain::verify(&leaf, intermediates, &self.roots, usage, now)?;
         for certificate in intermediates.iter().map(|der| chain::parse(der)).chain([Ok(leaf)]) {
@@ -75,7 +72,13 @@ pub(crate) fn verify_tls13_signature(
 ) -> SignatureResult {
     let certificate = chain::parse(certificate)?;
     let key = certificate.public_key().raw.into();
-    rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &ALGORITHMS)
+    rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &ALGORITHMS).map_err(|error| {
+        match error {
+            // rustls has no words for a scheme that does not fit the key.
+            rustls::Error::InvalidCertificate(_) => CertificateError::BadSignature.into(),
+            other => other,
+        }
+    })
 }
 
 impl ClientCertVerifier for Verifier {
@@ -191,7 +194,6 @@ impl ServerCertVerifier for SkipVerification {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        // etcd's --auto-tls uses P-521.
-        [ALGORITHMS.supported_schemes(), vec![SignatureScheme::ECDSA_NISTP521_SHA512]].concat()
+        ALGORITHMS.supported_schemes()
     }
 }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, OtherError, SignatureScheme};
 
-use crate::chain::ALGORITHMS;
+use crate::error::describe_for_client;
+use crate::support::{ALGORITHMS, Problem};
 use crate::trust::Trust;
 use crate::verifier::{SkipVerification, verify_tls12_signature, verify_tls13_signature};
 use crate::{AllowedNames, Error, Protocol, Protocols};
@@ -61,10 +62,17 @@ impl ServerCertVerifier for WebTrust {
             let verifier = trust.verifier().map_err(|error| rustls::Error::General(error.to_string()))?;
             verifier.verify_server_cert(leaf, intermediates, server_name, ocsp_response, now)
         };
-        match &self.file {
+        let verified = match &self.file {
             Some(file) => verify(file).or_else(|error| verify(&self.system).map_err(|_| error)),
             None => verify(&self.system),
-        }
+        };
+        // The HTTP client prints the error itself, and would print a problem as a debug dump.
+        verified.map_err(|error| match &error {
+            rustls::Error::InvalidCertificate(cause) if Problem::of(cause).is_some() => {
+                OtherError(Arc::new(Error(describe_for_client(&error)))).into()
+            }
+            _ => error,
+        })
     }
 
     fn verify_tls12_signature(

@@ -2,10 +2,10 @@
 
 use std::io::{self, BufRead, Read, Write};
 
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
-use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use crate::layout::{Manifest, hex};
 use crate::pipe::{CHUNK_BYTES, pipe};

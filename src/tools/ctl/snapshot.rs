@@ -190,7 +190,8 @@ mod tests {
         let path = directory.path().join("backup.db");
         std::fs::write(&path, "previous").unwrap();
         let body = [7; 16384];
-        let valid = [&body[..], ring::digest::digest(&ring::digest::SHA256, &body).as_ref()].concat();
+        let valid =
+            [&body[..], aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &body).as_ref()].concat();
         let damaged = [&[8], &valid[1..]].concat();
         for download in [&[], &body[..], &valid[..5000], &damaged, &valid] {
             let mut file = PartialFile::create(&path).unwrap();

@@ -34,7 +34,7 @@ use self::session::Session;
 
 /// Runs a command line that starts with the program's name, and returns the exit code.
 pub fn run(argv: Vec<OsString>) -> u8 {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let error = match run_to_completion(argv) {
         Ok(code) => return code,
         Err(error) => error,

@@ -103,12 +103,19 @@ const GENERATE_KEYS: &str = "
     openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-384 -out p384.key
     openssl genpkey -algorithm ed25519 -out ed.key
     openssl genpkey -algorithm ed25519 -out other.key
-    for name in rsa p256 p384 ed; do openssl pkey -in $name.key -pubout -out $name.pub; done
+    openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-521 -out p521.key
+    openssl ec -in p256.key -no_public | sed 's/EC PRIVATE/ECDSA PRIVATE/' > p256.bare
+    sed 's/PRIVATE/ED25519 PRIVATE/' ed.key > ed.labeled
+    openssl genrsa -3 -out rsa3.pkcs8 2048
+    sed 's/PRIVATE/RSA PRIVATE/' rsa3.pkcs8 > rsa3.key
+    openssl genrsa -out rsa1024.key 1024
+    for name in rsa rsa1024 rsa8192 p256 p384 p521 ed; do openssl pkey -in $name.key -pubout -out $name.pub; done
     echo shared-secret > hmac";
 
 #[test]
 fn jwts_are_interchangeable_with_etcds() {
     our_story(Turn::Shared, LIMIT, async |bench| {
+        std::fs::write(bench.folder().join("rsa8192.key"), include_str!("../tls/rsa8192.key")).unwrap();
         shell(bench, GENERATE_KEYS).await;
         let path = |file: &str| {
             if file.is_empty() { String::new() } else { bench.folder().join(file).display().to_string() }
@@ -131,7 +138,12 @@ fn jwts_are_interchangeable_with_etcds() {
             ("HS512", "hmac", ""),
             ("ES256", "p256.key", "p256.pub"),
             ("ES384", "p384.key", "p384.pub"),
+            ("ES256", "p256.bare", "p256.pub"),
+            ("ES512", "p521.key", "p521.pub"),
             ("EdDSA", "ed.key", "ed.pub"),
+            ("RS256", "rsa3.key", ""),
+            ("EdDSA", "ed.labeled", ""),
+            ("RS256", "rsa8192.key", "rsa8192.pub"),
             ("PS256", "rsa.key", ""),
             ("PS384", "rsa.key", ""),
             ("PS512", "rsa.key", ""),
@@ -158,6 +170,8 @@ fn jwts_are_interchangeable_with_etcds() {
         for (flag, expected) in [
             (options("EdDSA", "other.key", "ed.pub"), "not from the same key pair"),
             (options("ES384", "p256.key", ""), "P-384 key in the priv-key file"),
+            (options("RS256", "rsa1024.key", ""), "RSA key of 2048 to 8192 bits in the priv-key file"),
+            (options("RS256", "", "rsa1024.pub"), "RSA key of 2048 to 8192 bits in the pub-key file"),
             (options("RS256", "", "p256.pub"), "in the pub-key file"),
         ] {
             let error = AuthOptions::parse(&flag, Duration::ZERO, 10, false).unwrap_err();

@@ -3,9 +3,9 @@
 //! It is published on the Pod, and more users can read Pods than Secrets. So each value goes through an HMAC whose key
 //! is the random UID of its Secret. Guessing a password from the hash then requires access to that Secret.
 
+use aws_lc_rs::{digest, hmac};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
-use ring::{digest, hmac};
 
 /// A Pod's reference to a Secret.
 pub(crate) struct SecretUse<'a> {

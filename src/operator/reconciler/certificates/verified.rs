@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kvorum_tls::{Bundle, BundleError, Usage, Verified};
 use parking_lot::Mutex;
-use ring::digest::{Context, SHA256};
 
 /// Results are dropped at the end of each period of this length, which frees those of replaced certificates.
 const PERIOD_SECONDS: i64 = 600;

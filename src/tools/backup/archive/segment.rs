@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use kvorum_core::transfer::{FailureReason as Reason, Gap, TransferError};
 use kvorum_proto::mvccpb::Event;
 use prost::Message;
-use ring::digest::{Context, SHA256};
 
 use crate::catalog::gaps;
 use crate::layout::SegmentName;

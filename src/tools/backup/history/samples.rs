@@ -10,10 +10,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::{Buf, Bytes};
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_snapshot::StoredRecord;
-use ring::digest::{SHA256, digest};
 
 use crate::layout::{Sample, Samples, short_digest};
 

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::{Buf, Bytes};
 use futures::{StreamExt, TryStreamExt, stream};
 use kvorum_client::{Client, UnaryRequest};
@@ -18,7 +19,6 @@ use kvorum_proto::kvorumpb::step::Request;
 use kvorum_proto::kvorumpb::{self as pb, Phase, StandbyStatus};
 use kvorum_snapshot::{AuthImage, Checksum, FileError, Progress, StoredRecord, Summary};
 use prost::Message;
-use ring::digest::{SHA256, digest};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::feed::Change;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::ScanResponse;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_snapshot::{Error, StoredRecord};
 use prost::Message;
-use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use super::rules::{Key, Refusal};
 

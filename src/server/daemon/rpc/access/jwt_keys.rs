@@ -1,24 +1,24 @@
-//! Loads JWT keys and maps the sign methods of RFC 7518 to ring's algorithms.
+//! Loads JWT keys and maps the sign methods of RFC 7518 to AWS-LC's algorithms.
 //!
 //! A private key is PEM in PKCS #8, PKCS #1 or SEC 1 form. A public key is a PEM certificate, SubjectPublicKeyInfo
 //! or PKCS #1 key. An HMAC secret is the whole file.
 
-use ring::hmac;
-use ring::rand::SystemRandom;
-use ring::signature::{
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
     self as algorithms, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding,
     RsaKeyPair, UnparsedPublicKey, VerificationAlgorithm,
 };
 use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject;
-use x509_parser::asn1_rs::{Any, BitString, FromDer, Tag};
+use x509_parser::asn1_rs::FromDer;
 use x509_parser::public_key::RSAPublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-const METHODS: &str = "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 or HS512";
+const METHODS: &str =
+    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA, HS256, HS384 or HS512";
 
 pub(super) enum JwtKeys {
-    Secret(hmac::Key),
+    Secret(Box<hmac::Key>),
     Pair { private: Option<Box<PrivateKey>>, public: UnparsedPublicKey<Vec<u8>> },
 }
 
@@ -50,7 +50,9 @@ impl JwtKeys {
             _ => return JwtKeys::load_pair(method, private, public),
         };
         match private {
-            Some(secret) if !secret.is_empty() => Ok(JwtKeys::Secret(hmac::Key::new(algorithm, secret))),
+            Some(secret) if !secret.is_empty() => {
+                Ok(JwtKeys::Secret(Box::new(hmac::Key::new(algorithm, secret))))
+            }
             _ => Err(format!("sign-method {method} needs a secret in the priv-key file")),
         }
     }
@@ -111,6 +113,7 @@ fn find_method(name: &str) -> Option<(KeyType, &'static dyn VerificationAlgorith
         "PS512" => (KeyType::Rsa(&RSA_PSS_SHA512), &RSA_PSS_2048_8192_SHA512),
         "ES256" => (KeyType::Ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING, 256), &ECDSA_P256_SHA256_FIXED),
         "ES384" => (KeyType::Ecdsa(&ECDSA_P384_SHA384_FIXED_SIGNING, 384), &ECDSA_P384_SHA384_FIXED),
+        "ES512" => (KeyType::Ecdsa(&ECDSA_P521_SHA512_FIXED_SIGNING, 521), &ECDSA_P521_SHA512_FIXED),
         "EdDSA" => (KeyType::Ed25519, &ED25519),
         _ => return None,
     })
@@ -119,25 +122,22 @@ fn find_method(name: &str) -> Option<(KeyType, &'static dyn VerificationAlgorith
 impl KeyType {
     fn describe(self) -> String {
         match self {
-            KeyType::Rsa(_) => "an RSA key of 2048, 3072 or 4096 bits".to_owned(),
+            KeyType::Rsa(_) => "an RSA key of 2048 to 8192 bits".to_owned(),
             KeyType::Ecdsa(_, bits) => format!("an ECDSA P-{bits} key"),
             KeyType::Ed25519 => "an Ed25519 key".to_owned(),
         }
     }
 
     fn parse_private(self, pem: &[u8]) -> Option<PrivateKey> {
-        let key = PrivateKeyDer::from_pem_slice(pem).ok()?;
-        let (der, random) = (key.secret_der(), SystemRandom::new());
+        let key = kvorum_tls::parse_private_key(pem).ok()?;
+        let der = key.secret_der();
         Some(match (self, &key) {
             (KeyType::Rsa(padding), PrivateKeyDer::Pkcs1(_)) => {
                 PrivateKey::Rsa(RsaKeyPair::from_der(der).ok()?, padding)
             }
             (KeyType::Rsa(padding), _) => PrivateKey::Rsa(RsaKeyPair::from_pkcs8(der).ok()?, padding),
-            (KeyType::Ecdsa(algorithm, _), PrivateKeyDer::Sec1(_)) => {
-                PrivateKey::Ecdsa(parse_sec1(algorithm, der)?)
-            }
             (KeyType::Ecdsa(algorithm, _), _) => {
-                PrivateKey::Ecdsa(EcdsaKeyPair::from_pkcs8(algorithm, der, &random).ok()?)
+                PrivateKey::Ecdsa(EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?)
             }
             (KeyType::Ed25519, _) => {
                 PrivateKey::Ed25519(Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?)
@@ -145,7 +145,7 @@ impl KeyType {
         })
     }
 
-    /// Returns the key in the form that ring verifies with.
+    /// Returns the key in the form that AWS-LC verifies with.
     fn parse_public(self, pem: &[u8]) -> Option<Vec<u8>> {
         let pem = x509_parser::pem::Pem::iter_from_buffer(pem).next()?.ok()?;
         let key = match (pem.parse_x509(), SubjectPublicKeyInfo::from_der(&pem.contents)) {
@@ -158,24 +158,11 @@ impl KeyType {
                 RSAPublicKey::from_der(&key).is_ok_and(|(_, key)| (2048..=8192).contains(&key.key_size()))
             }
             // A format byte and two coordinates.
-            KeyType::Ecdsa(_, bits) => key.len() == 1 + 2 * bits / 8,
+            KeyType::Ecdsa(_, bits) => key.len() == 1 + 2 * bits.div_ceil(8),
             KeyType::Ed25519 => key.len() == algorithms::ED25519_PUBLIC_KEY_LEN,
         };
         fits.then_some(key)
     }
-}
-
-/// Parses `SEQUENCE { version, private key, [0] curve OPTIONAL, [1] public key }` (RFC 5915).
-fn parse_sec1(algorithm: &'static EcdsaSigningAlgorithm, der: &[u8]) -> Option<EcdsaKeyPair> {
-    let mut rest = Any::from_der(der).ok()?.1.data;
-    let mut fields = std::iter::from_fn(|| {
-        let field;
-        (rest, field) = Any::from_der(rest).ok()?;
-        Some(field)
-    });
-    let private = fields.nth(1)?.data;
-    let (_, public) = BitString::from_der(fields.find(|field| field.tag() == Tag(1))?.data).ok()?;
-    EcdsaKeyPair::from_private_key_and_public_key(algorithm, private, &public.data, &SystemRandom::new()).ok()
 }
 
 impl PrivateKey {
@@ -191,7 +178,7 @@ impl PrivateKey {
         let random = SystemRandom::new();
         match self {
             PrivateKey::Rsa(key, padding) => {
-                let mut signature = vec![0; key.public().modulus_len()];
+                let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(*padding, &random, message, &mut signature).ok()?;
                 Some(signature)
             }

@@ -2,9 +2,9 @@
 //!
 //! A member that has applied the index knows the token. The log holds only the SHA-256 digest of the letters.
 
+use aws_lc_rs::digest::{Digest, SHA256};
 use kvorum_core::types::LogIndex;
 use rand::distr::{Alphabetic, SampleString};
-use ring::digest::{Digest, SHA256};
 
 const SECRET_LENGTH: usize = 16;
 
@@ -13,7 +13,7 @@ pub(super) fn generate_secret() -> String {
 }
 
 pub(super) fn digest(secret: &str) -> Digest {
-    ring::digest::digest(&SHA256, secret.as_bytes())
+    aws_lc_rs::digest::digest(&SHA256, secret.as_bytes())
 }
 
 pub(super) fn format(secret: &str, index: LogIndex) -> String {
