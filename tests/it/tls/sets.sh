@@ -78,8 +78,8 @@ key_forms() {
   {
     printf '\x30\x53\x02\x01\x01'; openssl pkey -in leaf.key -outform der | tail -c 43
     printf '\xa1\x23\x03\x21\x00'; openssl pkey -in leaf.key -outform der -pubout | tail -c 32
-  } >der
-  printf '%s\n' '-----BEGIN PRIVATE KEY-----' "$(openssl base64 <der)" '-----END PRIVATE KEY-----' >leaf.key
+  } >key.der
+  printf '%s\n' '-----BEGIN PRIVATE KEY-----' "$(openssl base64 <key.der)" '-----END PRIVATE KEY-----' >leaf.key
   start header-and-crlf; sed -i -e '1a Comment: web\n' leaf.key; sed -i 's/$/\r/' leaf.key
   start parameters-first; openssl ecparam -genkey -name prime256v1 -out leaf.key; sign leaf ca "$LEAF"
   start exponent-3; openssl genrsa -3 -out leaf.key 2048; sign leaf ca "$LEAF"
