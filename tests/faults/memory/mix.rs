@@ -29,6 +29,8 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
         cluster.start().await;
         let mut outcomes = BTreeMap::<_, BTreeMap<Outcome, usize>>::new();
         let mut kinds = KINDS.to_vec();
+        let wanted = std::env::var("KVORUM_TEST_KINDS").ok();
+        kinds.retain(|kind| wanted.as_ref().is_none_or(|wanted| wanted.contains(&format!("{kind:?}"))));
         for _ in 0..PASSES {
             kinds.shuffle(&mut random);
             for round in kinds.chunks(KINDS_AT_ONCE) {

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `KVORUM_TEST_DATA_MB` | data in [`large_store`] | 4000 |
 //! | `KVORUM_SEED` | seed of [`mix`] | 1 |
+//! | `KVORUM_TEST_KINDS` | kinds of requests in [`mix`] | all |
 //! | `KVORUM_TEST_PROGRAMS` | directory of `kvorum` and `kvorumctl` | this build |
 //! | `KVORUM_TEST_CGROUP` | parent cgroup | see [`cgroup`] |
 

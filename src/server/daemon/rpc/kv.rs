@@ -20,6 +20,7 @@ use super::consensus::{Consensus, wrong_outcome};
 use super::dispatch::Call;
 use super::encoding::{KeyCount, Outgoing, offload_if_large, unary_from_frames};
 use super::header::Headers;
+use super::memory::pressure;
 use super::quota::{self, Quota};
 use super::range_stream::Cursor;
 use super::reads::{Frames, LazyMessage, Plan, Reads, Reservation, SMALL_BYTES};
@@ -58,6 +59,8 @@ impl Kv {
         if !op.serializable {
             self.consensus.read_index().await?;
         }
+        // One read index releases many reads at once.
+        pressure::pace().await;
         let started = Instant::now();
         let planned = self.try_plan(&op, true, started)?;
         if let Some(result) =
@@ -153,6 +156,7 @@ impl Kv {
         if !parse::txn_is_serializable(&op) {
             self.consensus.read_index().await?;
         }
+        pressure::pace().await;
         self.metrics.mvcc.range.inc_by((op.success.len() + op.failure.len()) as u64);
         if let Some(result) = self.store.try_read_txn(&op) {
             return Ok((result.map_err(status::of_store)?, Reservation::default()));

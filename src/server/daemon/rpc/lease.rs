@@ -10,6 +10,7 @@ use kvorum_core::types::{LeaseId, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::{Command, Outcome};
 use kvorum_state::lease::LeaseCommand;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Response, Status};
 
 use super::consensus::{Consensus, wrong_outcome};
@@ -17,8 +18,10 @@ use super::dispatch::{Call, MessageError, RequestStream};
 use super::header::Headers;
 use super::quota::{self, Quota};
 use super::reads::Reads;
-use super::status;
+use super::{Limits, status};
 
+/// The renewals that a stream may always have in flight. Further ones share a budget with the other streams.
+const OWN_RENEWALS: usize = 8;
 /// The renewals that one stream may have in flight. Beyond this, flow control slows the client.
 const PIPELINED_RENEWALS_MAX: usize = 4096;
 /// The memory of a listed key or lease, built and encoded, beside the key itself.
@@ -29,6 +32,7 @@ pub(super) struct Lease {
     consensus: Consensus,
     quota: Quota,
     reads: Arc<Reads>,
+    shared_renewals: Arc<Semaphore>,
     ttl_min: i64,
     next_sequence: AtomicU64,
 }
@@ -39,11 +43,20 @@ impl Lease {
         consensus: Consensus,
         quota: Quota,
         reads: Arc<Reads>,
-        election: Duration,
+        limits: &Limits,
     ) -> Self {
         // Starting from the time avoids the IDs that this member generated before a restart.
         let next_sequence = AtomicU64::new(WallClock::system().micros().unsigned_abs());
-        Lease { headers, consensus, quota, reads, ttl_min: minimum_ttl(election), next_sequence }
+        let shared_renewals = Arc::new(Semaphore::new(limits.renewals_max().min(Semaphore::MAX_PERMITS)));
+        Lease {
+            headers,
+            consensus,
+            quota,
+            reads,
+            shared_renewals,
+            ttl_min: minimum_ttl(limits.election),
+            next_sequence,
+        }
     }
 
     pub(super) async fn lease_grant(
@@ -84,11 +97,17 @@ impl Lease {
     ) -> impl Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> {
         let requests =
             call.message.map_err(|(MessageError::Denied(status) | MessageError::Unreadable(status))| status);
-        let renewals = requests.map(move |request| match request {
-            Ok(request) => self.renew(request.id).left_future(),
-            Err(status) => future::err(status).right_future(),
+        let (own, shared) = (Arc::new(Semaphore::new(OWN_RENEWALS)), Arc::clone(&self.shared_renewals));
+        let admitted =
+            requests.then(move |request| admit_renewal(&own, &shared).map(|permit| (request, permit)));
+        let renewals = admitted.map(move |(request, permit)| {
+            let response = match request {
+                Ok(request) => self.renew(request.id).left_future(),
+                Err(status) => future::err(status).right_future(),
+            };
+            response.map(|response| (response, permit))
         });
-        renewals.buffered(PIPELINED_RENEWALS_MAX)
+        renewals.buffered(PIPELINED_RENEWALS_MAX).map(|(response, _permit)| response)
     }
 
     fn renew(&self, id: i64) -> impl Future<Output = Result<pb::LeaseKeepAliveResponse, Status>> + use<> {
@@ -146,6 +165,17 @@ impl Lease {
                 return id;
             }
         }
+    }
+}
+
+/// Never waits for `shared`, because stalled streams may hold all of it.
+fn admit_renewal(
+    own: &Arc<Semaphore>,
+    shared: &Arc<Semaphore>,
+) -> impl Future<Output = Option<OwnedSemaphorePermit>> + use<> {
+    match Arc::clone(own).try_acquire_owned().or_else(|_| Arc::clone(shared).try_acquire_owned()) {
+        Ok(permit) => future::ready(Some(permit)).left_future(),
+        Err(_) => Arc::clone(own).acquire_owned().map(Result::ok).right_future(),
     }
 }
 

@@ -18,6 +18,7 @@ use tonic::codegen::BoxFuture;
 use tonic::{Code, Status};
 use tower::Service;
 
+use super::memory::pressure::{self, Pacer};
 use super::memory::{Admission, Charge, RequestMemory};
 use super::meter::{Meter, MeteredBody, MeteredCall};
 use super::{encoding, protocol, status};
@@ -126,7 +127,8 @@ impl Method {
         } else {
             deadline.map(|deadline| Box::pin(sleep_until(deadline)))
         };
-        response.map(|body| Body::new(ResponseBody { body, call, expiry, _held: held }))
+        response
+            .map(|body| Body::new(ResponseBody { body, call, expiry, pacer: Pacer::default(), _held: held }))
     }
 }
 
@@ -145,6 +147,7 @@ struct ResponseBody {
     body: tonic::body::Body,
     call: MeteredCall,
     expiry: Option<Pin<Box<Sleep>>>,
+    pacer: Pacer,
     _held: Held,
 }
 
@@ -156,6 +159,7 @@ impl http_body::Body for ResponseBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        ready!(self.pacer.poll_ready(context));
         let is_expired = self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready());
         let frame = match is_expired {
             true => Some(Frame::trailers(protocol::trailers(&status::deadline_exceeded()))),
@@ -164,6 +168,7 @@ impl http_body::Body for ResponseBody {
         let Some(mut frame) = frame else { return Poll::Ready(None) };
         if let Some(data) = frame.data_ref() {
             self.call.count_sent(data);
+            pressure::count(data.len());
         } else if let Some(code) = frame.trailers_mut().and_then(translate_status) {
             self.call.finish(code);
             (self.body, self.expiry) = (tonic::body::Body::empty(), None);

@@ -231,7 +231,7 @@ impl Services {
             dispatcher: dispatcher.clone(),
             headers: self.headers(),
             kv: Arc::new(kv),
-            lease: Arc::new(Lease::new(self.headers(), self.consensus(), quota, reads, limits.election)),
+            lease: Arc::new(Lease::new(self.headers(), self.consensus(), quota, reads, limits)),
             watch: Arc::new(watch),
             clock: self.clock.clone(),
             draining: self.draining.clone(),

@@ -13,6 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
 use super::overload::Client;
+use crate::rpc::pressure::{self, Pacer};
 
 /// hyper reads up to this many bytes, without a timeout, to choose between HTTP/1 and HTTP/2.
 const HTTP2_PREFACE_BYTES: usize = 24;
@@ -38,6 +39,7 @@ pub(super) struct Connection {
     deadline: Option<Pin<Box<Sleep>>>,
     unanswered: Unanswered,
     grace: Option<Pin<Box<Sleep>>>,
+    pacer: Pacer,
     /// It is held here so that a WebSocket still counts against the connection limit, and can be shed.
     slot: ConnectionSlot,
 }
@@ -73,6 +75,7 @@ impl Connection {
             deadline,
             unanswered: Unanswered::Nothing,
             grace: None,
+            pacer: Pacer::default(),
             slot,
         }
     }
@@ -105,7 +108,11 @@ impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled = buf.filled().len();
-        let read = this.poll_with_grace(cx, buf);
+        let read = match this.slot.client.is_none() || this.pacer.poll_ready(cx).is_ready() {
+            true => this.poll_with_grace(cx, buf),
+            false => Poll::Pending,
+        };
+        pressure::count(buf.filled().len() - filled);
         let read = this.slot.check(cx, read);
         let Some(deadline) = &mut this.deadline else { return read };
         if read.is_pending() {

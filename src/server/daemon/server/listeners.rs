@@ -82,7 +82,7 @@ impl Ports {
             config.auth.attach_credential_check(founding.client_routes()).merge(tls.digest_route());
         let before = Before::of(founding, state_routes.clone(), &facts, metrics);
         let mut ports = Self {
-            clients: client_pool(config, budget),
+            clients: client_pool(config, budget)?,
             peers: Pool::new(budget.auxiliary),
             probes: Pool::new(budget.auxiliary),
             client: Stage::new(before.client.clone(), Versions::Http1Only),
@@ -240,14 +240,10 @@ fn request_memory_bytes(config: &Config) -> Option<u64> {
     config.memory_bytes.filter(|bytes| !is_machine_size(*bytes))
 }
 
-fn client_pool(config: &Config, budget: Budget) -> Pool {
+fn client_pool(config: &Config, budget: Budget) -> io::Result<Pool> {
     let memory_bytes = request_memory_bytes(config);
-    let clients = memory_bytes.and_then(|bytes| {
-        let warn =
-            |error: &io::Error| tracing::warn!(%error, "cannot watch this process's memory; mount /proc");
-        Clients::watch(bytes).inspect_err(warn).ok()
-    });
-    Pool { clients, ..Pool::new(budget.clients.min(rpc::connections_max(memory_bytes))) }
+    let clients = memory_bytes.map(Clients::watch).transpose()?;
+    Ok(Pool { clients, ..Pool::new(budget.clients.min(rpc::connections_max(memory_bytes))) })
 }
 
 fn http_options(config: &Config) -> Http {

@@ -5,13 +5,12 @@
 //!
 //! | Anonymous memory | Action |
 //! |---|---|
-//! | 3/4 of the limit | Each budget admits one large request or response at a time |
+//! | 1/2 of the limit | The allocator returns freed memory at once |
+//! | 3/4 of the limit | Client traffic is paced, and each budget admits one large request or response at a time |
 //! | 7/8 of the limit, and still growing | The connections with the most open calls are closed |
 
 use std::cmp::Reverse;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -25,8 +24,7 @@ use crate::rpc::{CallTicket, pressure};
 
 /// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
 const GROWTH_RATE_MAX: u64 = 1 << 20;
-const INTERVAL_MILLIS_MIN: u64 = 5;
-const INTERVAL_MILLIS_MAX: u64 = 1000;
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Up to this many connections and calls are never closed, because they cannot be the cause.
 const LOAD_MIN: usize = 32;
 
@@ -64,20 +62,21 @@ impl Clients {
     /// Watches the memory on a thread of its own, because overload delays the runtime's timers. It ends when the
     /// result is dropped.
     pub(super) fn watch(limit_bytes: u64) -> io::Result<Arc<Self>> {
-        let (clients, statm) = (Arc::new(Self::default()), File::open("/proc/self/statm")?);
+        let clients = Arc::new(Self::default());
         let watched = Arc::downgrade(&clients);
         thread::Builder::new().name("memory".into()).spawn(move || {
+            if let Err(error) = pressure::start(limit_bytes) {
+                tracing::warn!(%error, "cannot measure this process's memory; mount /proc");
+            }
             let mut policy = Policy { limit_bytes, shed_at_bytes: 0 };
-            while let Some((clients, bytes)) = watched.upgrade().zip(anonymous_bytes(&statm)) {
-                let Decision { is_high, must_shed, interval } = policy.decide(bytes);
-                pressure::set(is_high);
-                if must_shed {
+            while let Some((clients, bytes)) = watched.upgrade().zip(pressure::measure()) {
+                if policy.must_shed(bytes) {
                     clients.shed(bytes, limit_bytes);
                 }
                 drop(clients);
-                thread::sleep(interval);
+                thread::park_timeout(policy.interval(bytes));
             }
-            pressure::set(false);
+            pressure::stop();
         })?;
         Ok(clients)
     }
@@ -108,14 +107,6 @@ impl Clients {
     }
 }
 
-fn anonymous_bytes(statm: &File) -> Option<u64> {
-    let mut buffer = [0; 128];
-    let length = statm.read_at(&mut buffer, 0).ok()?;
-    let mut pages = str::from_utf8(&buffer[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
-    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
-    Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
-}
-
 /// Returns the connections that have a quarter of the load, the busiest and newest first. A connection's load is its
 /// number of calls plus one.
 fn choose_victims(loads: &[usize]) -> Vec<usize> {
@@ -138,20 +129,16 @@ struct Policy {
     shed_at_bytes: u64,
 }
 
-struct Decision {
-    is_high: bool,
-    must_shed: bool,
-    interval: Duration,
-}
-
 impl Policy {
-    fn decide(&mut self, bytes: u64) -> Decision {
-        let (high, critical) = (self.limit_bytes / 4 * 3, self.limit_bytes / 8 * 7);
-        let must_shed = bytes >= critical.max(self.shed_at_bytes + self.limit_bytes / 256);
+    fn must_shed(&mut self, bytes: u64) -> bool {
+        let must_shed = bytes >= (self.limit_bytes / 8 * 7).max(self.shed_at_bytes + self.limit_bytes / 256);
         self.shed_at_bytes = if must_shed { bytes } else { self.shed_at_bytes.min(bytes) };
-        let millis = high.saturating_sub(bytes) / GROWTH_RATE_MAX;
-        let interval = Duration::from_millis(millis.clamp(INTERVAL_MILLIS_MIN, INTERVAL_MILLIS_MAX));
-        Decision { is_high: bytes >= high, must_shed, interval }
+        must_shed
+    }
+
+    fn interval(&self, bytes: u64) -> Duration {
+        let millis = pressure::high_bytes(self.limit_bytes).saturating_sub(bytes) / GROWTH_RATE_MAX;
+        Duration::from_millis(millis).clamp(pressure::TICK, INTERVAL_MAX)
     }
 }
 
@@ -162,9 +149,8 @@ mod tests {
     #[test]
     fn connections_are_shed_only_while_memory_grows() {
         let mut policy = Policy { limit_bytes: 256 << 20, shed_at_bytes: 0 };
-        let decisions = [100, 192, 224, 224, 225, 200, 224].map(|mib: u64| policy.decide(mib << 20));
-        let actions = decisions.map(|decision| u8::from(decision.is_high) + u8::from(decision.must_shed));
-        assert_eq!(actions, [0, 1, 2, 1, 2, 1, 2]);
+        let decisions = [100, 192, 224, 224, 225, 200, 224].map(|mib: u64| policy.must_shed(mib << 20));
+        assert_eq!(decisions, [false, false, true, false, true, false, true]);
     }
 
     #[test]
@@ -172,11 +158,5 @@ mod tests {
         assert_eq!(choose_victims(&[2, 900, 1, 100]), [1]);
         assert_eq!(choose_victims(&[10; 8]), [7, 6]);
         assert!(choose_victims(&[2; 16]).is_empty());
-    }
-
-    #[test]
-    fn touched_memory_is_measured() {
-        let touched = std::hint::black_box(vec![1_u8; 64 << 20]);
-        assert!(anonymous_bytes(&File::open("/proc/self/statm").unwrap()).unwrap() >= touched.len() as u64);
     }
 }

@@ -6,8 +6,8 @@
 //! | `uploads` | large messages, and what they become when they are decoded | the call waits |
 //! | `elements` | the repeated fields of one message | the call is refused |
 //!
-//! These budgets work from estimates, and they are not all full at once. `pressure` reports the measured memory, for
-//! when they are, or when stalled clients hold more than was estimated.
+//! These budgets work from estimates, and they are not all full at once. `pressure` measures the memory, in case
+//! they are, or stalled clients hold more than was estimated.
 
 mod calls;
 mod elements;
@@ -29,6 +29,8 @@ use super::Limits;
 
 /// Estimated memory of an idle connection with TLS.
 const CONNECTION_BYTES: u64 = 32 << 10;
+/// Estimated memory of a lease renewal in flight.
+const RENEWAL_BYTES: u64 = 512;
 
 /// Returns the memory for open calls. Watchers and connections each get as much again.
 fn client_bytes(memory_bytes: u64) -> u64 {
@@ -53,6 +55,10 @@ pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
 impl Limits {
     pub(super) fn watcher_bytes(&self) -> usize {
         self.memory_bytes.map_or(usize::MAX, |bytes| client_bytes(bytes) as usize)
+    }
+
+    pub(super) fn renewals_max(&self) -> usize {
+        self.memory_bytes.map_or(usize::MAX, |bytes| (bytes / 32 / RENEWAL_BYTES) as usize)
     }
 
     /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer.

@@ -21,6 +21,8 @@ pub(in crate::rpc) struct Budget(Option<Arc<Pool>>);
 
 struct Pool {
     bytes: usize,
+    /// Amounts up to this size are not counted.
+    uncounted_bytes: usize,
     /// Three quarters of the budget, so that one large response leaves space for small ones.
     reservation_max: usize,
     stall_timeout: Duration,
@@ -36,9 +38,18 @@ struct Pool {
 impl Budget {
     /// While a reservation waits, values that have not been used for `stall_timeout` are evicted.
     pub(in crate::rpc) fn new(bytes: Option<usize>, stall_timeout: Duration) -> Self {
+        Self::counting_from(SMALL_BYTES, bytes, stall_timeout)
+    }
+
+    pub(super) fn counting_from(
+        uncounted_bytes: usize,
+        bytes: Option<usize>,
+        stall_timeout: Duration,
+    ) -> Self {
         Budget(bytes.map(|bytes| {
             Arc::new(Pool {
                 bytes,
+                uncounted_bytes,
                 reservation_max: bytes / 4 * 3,
                 stall_timeout,
                 free: Mutex::new(bytes),
@@ -69,7 +80,7 @@ impl Budget {
 
     /// Reserves without waiting. A small amount is always granted, and is not counted.
     pub(in crate::rpc) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        let Some(pool) = self.0.as_ref().filter(|_| bytes > SMALL_BYTES) else {
+        let Some(pool) = self.0.as_ref().filter(|pool| bytes > pool.uncounted_bytes) else {
             return Some(Reservation::default());
         };
         // Only a much smaller reservation may overtake a waiter.
@@ -91,7 +102,8 @@ impl Budget {
 impl Pool {
     fn take(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let (mut free, bytes) = (self.free.lock(), bytes.min(self.reservation_max));
-        *free = free.checked_sub(bytes).filter(|_| *free == self.bytes || !pressure::is_high())?;
+        let may_share = bytes <= SMALL_BYTES || !pressure::is_high();
+        *free = free.checked_sub(bytes).filter(|_| may_share || *free == self.bytes)?;
         Some(Reservation { pool: Some(Arc::clone(self)), bytes })
     }
 

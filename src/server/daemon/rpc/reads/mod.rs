@@ -24,8 +24,10 @@ pub(super) use self::transfer::{Frames, send_encoded};
 use super::encoding::offload_if_large;
 use super::{Limits, status};
 
-/// A response up to this size takes nothing from a budget, so it never waits for memory.
+/// A response up to this size never waits for memory that a slow client holds.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
+/// A response up to this size is part of its call's own memory.
+const TINY_BYTES: usize = 4 << 10;
 /// The size of the frames of a large response, and of HTTP/2's send buffer for each stream.
 pub(crate) const FRAME_BYTES: usize = 32 << 10;
 /// Evicting a response fails its call.
@@ -63,6 +65,8 @@ pub(super) struct Reads {
     store: Store,
     /// For plans, and for responses that are built in memory.
     responses: Budget,
+    /// For small responses until they are built. One batch of applied entries builds many at once.
+    small_responses: Budget,
     /// For the large values that transfers are sending.
     pieces: Budget,
     /// Limits long scans, because a plan is counted only when it is complete.
@@ -78,6 +82,7 @@ impl Reads {
         Arc::new(Reads {
             store,
             responses: Budget::new(limits.refusing_share(8), RESPONSE_STALL_TIMEOUT),
+            small_responses: Budget::counting_from(TINY_BYTES, limits.memory_share(32), PIECE_STALL_TIMEOUT),
             pieces: Budget::new(limits.memory_share(16), PIECE_STALL_TIMEOUT),
             scans: Arc::new(Semaphore::new(scans)),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
@@ -98,7 +103,11 @@ impl Reads {
             }
         };
         self.responses.check(bytes, "use a smaller key range or a plain Range request")?;
-        Ok(self.responses.reserve(bytes).await)
+        Ok(self.reserve(bytes).await)
+    }
+
+    async fn reserve(&self, bytes: usize) -> Reservation {
+        if bytes > SMALL_BYTES { &self.responses } else { &self.small_responses }.reserve(bytes).await
     }
 
     /// Builds a list of the member's own state within the response budget. `bytes` estimates its memory. Such a list
@@ -108,7 +117,7 @@ impl Reads {
         bytes: usize,
         build: impl FnOnce() -> Result<A, Status>,
     ) -> Result<Response<A>, Status> {
-        let reservation = self.responses.reserve(bytes).await;
+        let reservation = self.reserve(bytes).await;
         offload_if_large(build()?, Some(reservation))
     }
 
