@@ -12,9 +12,10 @@ use rand::{Rng, SeedableRng};
 use super::requests::{KINDS, Outcome, Target};
 use super::{SMALL_LIMIT_BYTES, prepare};
 use crate::common::bench::{Turn, our_story};
+use crate::common::call::range;
 use crate::common::cluster::Cluster;
 use crate::common::wait::{holds, until};
-use crate::space::{BULK_TIMEOUT, compact, disarm, metric, plan, put};
+use crate::space::{BULK_TIMEOUT, compact, disarm, metric, plan, put, range_request};
 
 const KINDS_AT_ONCE: usize = 6;
 const PASSES: usize = 2;
@@ -51,7 +52,8 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
                 }
                 cluster.members[restarted].kill();
                 cluster.members[restarted].start();
-                cluster.members[restarted].ready().await;
+                // It is not healthy if the round has raised an alarm.
+                range(cluster.members[restarted].client(), &range_request(0, 0)).await;
             }
         }
         outcomes.iter().for_each(|(kind, counts)| bench.note(&format!("{kind:?}: {counts:?}")));
