@@ -61,7 +61,7 @@ pub(super) fn look(fs: &dyn Fs, folder: &Path) -> Result<(Index, Option<Error>),
 /// Takes the segments into the index, and gives the last one back.
 fn read(fs: &dyn Fs, folder: &Path, sequences: &[u64], index: &mut Index) -> Result<Option<Reader>, Error> {
     let io_error = |source| Error::Io { folder: folder.to_owned(), source };
-    let mut last = None;
+    let mut last = None::<Reader>;
     for (at, sequence) in sequences.iter().enumerate() {
         let is_last = at + 1 == sequences.len();
         if at > 0 && sequences[at - 1] + 1 != *sequence {
@@ -69,7 +69,9 @@ fn read(fs: &dyn Fs, folder: &Path, sequences: &[u64], index: &mut Index) -> Res
             let what = format!("the previous segment {what:016x} is missing");
             return Err(Error::Corrupt { path, offset: 0, what });
         }
-        let (reader, file) = Reader::open(fs, folder, *sequence, is_last).map_err(io_error)?;
+        // One buffer serves all segments, because two of them would be half of a small memory limit.
+        let buffer = last.take().map(|previous| previous.bytes).unwrap_or_default();
+        let (reader, file) = Reader::open(fs, folder, *sequence, is_last, buffer).map_err(io_error)?;
         reader.check_version()?;
         reader.take_in(index, file)?;
         last = Some(reader);
@@ -92,9 +94,10 @@ impl Reader {
         folder: &Path,
         sequence: u64,
         is_last: bool,
+        buffer: Vec<u8>,
     ) -> io::Result<(Reader, Arc<dyn File>)> {
         let path = folder.join(file_name(sequence));
-        let bytes = read_all(fs, &path)?;
+        let bytes = read_all(fs, &path, buffer)?;
         let file = fs.open(&path)?;
         Ok((Reader { path, bytes, sequence, is_last }, file))
     }
@@ -241,9 +244,15 @@ fn refuse_gap(index: &Index, folder: &Path) -> Result<(), Error> {
     }
 }
 
-fn read_all(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
+fn read_all(fs: &dyn Fs, path: &Path, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     let file = fs.open(path)?;
-    let mut bytes = vec![0; file.size_bytes()? as usize];
+    let size = file.size_bytes()? as usize;
+    if bytes.capacity() < size {
+        // Segments differ by the size of their last batch.
+        drop(bytes);
+        bytes = vec![0; size + size / 4];
+    }
+    bytes.resize(size, 0);
     let count = file.read_at(&mut bytes, 0)?;
     bytes.truncate(count);
     Ok(bytes)

@@ -21,7 +21,8 @@ pub(super) fn pieces(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<Index>> {
     let sequences = files(fs, folder)?.sequences;
     let mut pieces = Pieces::default();
     for sequence in &sequences {
-        let (reader, file) = Reader::open(fs, folder, *sequence, Some(sequence) == sequences.last())?;
+        let (reader, file) =
+            Reader::open(fs, folder, *sequence, Some(sequence) == sequences.last(), Vec::new())?;
         reader.check_version()?;
         if let Some(header) = reader.header() {
             pieces.take_segment(&reader, header, file)?;
