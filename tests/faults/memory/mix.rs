@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kvorum::proto::etcdserverpb as pb;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -15,7 +16,7 @@ use crate::common::bench::{Turn, our_story};
 use crate::common::call::range;
 use crate::common::cluster::Cluster;
 use crate::common::wait::{holds, until};
-use crate::space::{BULK_TIMEOUT, compact, disarm, metric, plan, put, range_request};
+use crate::space::{BULK_TIMEOUT, disarm, metric, plan, range_request};
 
 const KINDS_AT_ONCE: usize = 6;
 const PASSES: usize = 2;
@@ -68,14 +69,15 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
 async fn refill(cluster: &Cluster) {
     let client = cluster.members[0].client().clone().with_call_timeout(Duration::from_secs(120));
     let target = Target::new(cluster, 0);
-    until("writes to work without a defragmentation", BULK_TIMEOUT, async || {
-        target.clean_up().await;
-        compact(&client).await;
+    until("writes to work without a defragmentation", Duration::from_secs(300), async || {
+        let cleaned = target.clean_up().await;
+        // This fails if nothing was written since the last attempt.
+        let revision = range(&client, &range_request(0, 0)).await.header.unwrap().revision;
+        let _ = client.compact(&pb::CompactionRequest { revision, physical: true }).await;
         disarm(&client).await;
-        put(&client, 0, 1).await.map_err(|error| error.to_string())
+        cleaned.and(target.fill().await).map_err(|error| error.to_string())
     })
     .await;
-    target.fill().await;
     until("the index to be nearly full", Duration::from_secs(30), async || {
         let used = metric(&client, "kvorum_memory_index_bytes").await;
         holds(used > 0.7 * metric(&client, "kvorum_memory_index_limit_bytes").await, used)

@@ -27,6 +27,7 @@ use crate::common::gateway::{Gateway, base64};
 
 const VALUE_BYTES: usize = 1_500_000;
 const LARGE_VALUES: usize = 100;
+const LARGE_KEYS: usize = 12;
 const TXN_OPS: usize = 8000;
 /// Each prefix and the lease have this many small keys. Together they fill four fifths of the index.
 const PREFIXES: usize = 6;
@@ -168,44 +169,49 @@ impl Target {
     }
 
     /// Writes the keys that are missing.
-    pub(super) async fn fill(&self) {
+    pub(super) async fn fill(&self) -> Result<(), Status> {
         for id in [LEASE, ELECTION_LEASE] {
             let _ = LeaseClient::new(self.connect(0))
                 .lease_grant(pb::LeaseGrantRequest { id, ttl: 100_000 })
                 .await;
         }
-        self.fill_prefix("large", LARGE_VALUES, 1, large_value(), 0).await;
-        self.fill_prefix("leased", LEASED_KEYS, 2000, Bytes::new(), LEASE).await;
+        self.fill_prefix("large", LARGE_VALUES, 1, large_value(), 0).await?;
+        self.fill_prefix("leased", LEASED_KEYS, 2000, Bytes::new(), LEASE).await?;
         for number in 0..PREFIXES {
-            self.fill_prefix(&format!("p{number}"), KEYS_PER_PREFIX, 2000, Bytes::new(), 0).await;
+            self.fill_prefix(&format!("p{number}"), KEYS_PER_PREFIX, 2000, Bytes::new(), 0).await?;
         }
+        Ok(())
     }
 
-    async fn fill_prefix(&self, name: &str, keys: usize, per_txn: usize, value: Bytes, lease: i64) {
+    async fn fill_prefix(
+        &self,
+        name: &str,
+        keys: usize,
+        per_txn: usize,
+        value: Bytes,
+        lease: i64,
+    ) -> Result<(), Status> {
         let mut kv = self.kv(0);
-        loop {
-            let first = match kv.range(pb::RangeRequest { count_only: true, ..prefix(name) }).await {
-                Ok(response) if response.get_ref().count as usize == keys => return,
-                Ok(response) => response.get_ref().count as usize,
-                Err(_) => continue,
-            };
+        let count = kv.range(pb::RangeRequest { count_only: true, ..prefix(name) }).await?.get_ref().count;
+        for first in (count as usize..keys).step_by(per_txn) {
             let put = |number| pb::PutRequest { lease, ..put(format!("{name}/{number:06}"), value.clone()) };
-            let written = kv.txn(txn((first..first + per_txn).map(put).map(Request::RequestPut))).await;
-            assert_ne!(
-                outcome(written.as_ref().map_err(Status::clone)),
-                Outcome::Refused,
-                "filling {name}: {written:?}"
-            );
+            kv.txn(txn((first..first + per_txn).map(put).map(Request::RequestPut))).await?;
         }
+        Ok(())
     }
 
-    /// Removes what a round has added to the index.
-    pub(super) async fn clean_up(&self) {
-        for name in ["long", "wide"] {
-            let _ = self.kv(0).delete_range(delete(name)).await;
-        }
+    /// Removes what a round has added to the index. Fails if that needs a compaction first.
+    pub(super) async fn clean_up(&self) -> Result<(), Status> {
         let role = pb::AuthRoleDeleteRequest { role: "large".into() };
-        let _ = AuthClient::new(self.connect(0)).role_delete(role).await;
+        match AuthClient::new(self.connect(0)).role_delete(role).await {
+            Err(status) if status.code() != Code::FailedPrecondition => return Err(status),
+            _ => {}
+        }
+        let long = (0..LARGE_KEYS).map(|number| format!("long{number}"));
+        for name in long.chain(["wide0", "wide1", "vote"].map(String::from)) {
+            self.kv(0).delete_range(delete(&name)).await?;
+        }
+        Ok(())
     }
 
     async fn large_values(&self) -> Vec<Outcome> {
@@ -217,14 +223,14 @@ impl Target {
     }
 
     async fn large_keys(&self) -> Vec<Outcome> {
-        let key = |number: usize| [b"long/", &[number as u8][..], &large_value()].concat();
-        burst(12, async |number| self.kv(number).put(put(key(number), "")).await).await
+        let key = |number: usize| [format!("long{number}/").as_bytes(), &large_value()].concat();
+        burst(LARGE_KEYS, async |number| self.kv(number).put(put(key(number), "")).await).await
     }
 
     /// Two nested transactions have as many operations as the memory limit allows.
     async fn wide_transactions(&self) -> Vec<Outcome> {
         let puts =
-            |half| (0..7990).map(move |number| Request::RequestPut(put(format!("wide/{half}{number}"), "")));
+            |half| (0..7990).map(move |number| Request::RequestPut(put(format!("wide{half}/{number}"), "")));
         let request = txn([0, 1].map(|half| Request::RequestTxn(txn(puts(half)))));
         burst(12, async |number| self.kv(number).txn(request.clone()).await).await
     }
@@ -448,17 +454,14 @@ impl Target {
 
     async fn observers(&self) -> Vec<Outcome> {
         let client = ElectionClient::new(self.connect(0));
-        let campaign = election::CampaignRequest {
-            name: "long/vote".into(),
-            lease: ELECTION_LEASE,
-            value: large_value(),
-        };
+        let campaign =
+            election::CampaignRequest { name: "vote".into(), lease: ELECTION_LEASE, value: large_value() };
         let elected = client.clone().campaign(campaign).await;
         if elected.is_err() {
             return vec![outcome(elected.map_err(as_inner_error))];
         }
         let observe = async |_| {
-            let observer = client.clone().observe(election::LeaderRequest { name: "long/vote".into() }).await;
+            let observer = client.clone().observe(election::LeaderRequest { name: "vote".into() }).await;
             sleep(STALL).await;
             observer.map_err(as_inner_error)
         };
