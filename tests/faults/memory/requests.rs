@@ -98,7 +98,7 @@ fn outcome<T>(result: Result<T, Status>) -> Outcome {
     let text = status.message();
     match status.code() {
         Code::ResourceExhausted => Outcome::Refused,
-        _ if text.starts_with("kvorum: ") || text.contains("too many operations") => Outcome::Refused,
+        _ if text.starts_with("kvorum: ") || text.contains(": too many ") => Outcome::Refused,
         Code::Unavailable if text.starts_with("etcdserver: ") => Outcome::TimedOut,
         _ if status.source().is_some() => Outcome::Shed,
         _ => panic!("unclear refusal: {status:?}"),

@@ -48,8 +48,9 @@ pub(super) fn too_large(bytes: usize, max: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({bytes} vs. {max})"))
 }
 
+/// A budget is full. etcd's clients know this text with this code.
 pub(super) fn too_many_requests() -> Status {
-    of_raft(raft::Error::TooManyRequests)
+    etcdserver(Code::ResourceExhausted, "too many requests")
 }
 
 /// A request that this member's memory limit does not allow.

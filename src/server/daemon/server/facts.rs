@@ -151,4 +151,5 @@ pub(super) fn count_events(metrics: &Metrics, events: &[Event]) {
     let put_bytes: usize = puts.clone().map(|event| event.kv.key.len() + event.kv.value.len()).sum();
     let puts = puts.count();
     metrics.mvcc.count_write(puts as u64, put_bytes as u64, (events.len() - puts) as u64);
+    crate::rpc::pressure::count_applied(put_bytes + size_of_val(events));
 }

@@ -5,7 +5,7 @@
 //!
 //! | Anonymous memory | Action |
 //! |---|---|
-//! | 1/2 of the limit | The allocator returns freed memory at once |
+//! | 3/8 of the limit | The allocator returns freed memory at once |
 //! | 3/4 of the limit | Client traffic is paced, and each budget admits one large request or response at a time |
 //! | 7/8 of the limit, and still growing | The connections with the most open calls are closed |
 
@@ -20,7 +20,8 @@ use std::time::Duration;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use crate::rpc::{CallTicket, pressure};
+use crate::rpc::CallTicket;
+use crate::rpc::pressure::{self, Reading};
 
 /// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
 const GROWTH_RATE_MAX: u64 = 1 << 20;
@@ -69,12 +70,15 @@ impl Clients {
                 tracing::warn!(%error, "cannot measure this process's memory; mount /proc");
             }
             let mut policy = Policy { limit_bytes, shed_at_bytes: 0 };
-            while let Some((clients, bytes)) = watched.upgrade().zip(pressure::measure()) {
+            while let Some((clients, Reading { bytes, headroom_bytes })) =
+                watched.upgrade().zip(pressure::measure())
+            {
                 if policy.must_shed(bytes) {
                     clients.shed(bytes, limit_bytes);
                 }
                 drop(clients);
-                thread::park_timeout(policy.interval(bytes));
+                let interval = Duration::from_millis(headroom_bytes / GROWTH_RATE_MAX);
+                thread::park_timeout(interval.clamp(pressure::TICK, INTERVAL_MAX));
             }
             pressure::stop();
         })?;
@@ -134,11 +138,6 @@ impl Policy {
         let must_shed = bytes >= (self.limit_bytes / 8 * 7).max(self.shed_at_bytes + self.limit_bytes / 256);
         self.shed_at_bytes = if must_shed { bytes } else { self.shed_at_bytes.min(bytes) };
         must_shed
-    }
-
-    fn interval(&self, bytes: u64) -> Duration {
-        let millis = pressure::high_bytes(self.limit_bytes).saturating_sub(bytes) / GROWTH_RATE_MAX;
-        Duration::from_millis(millis).clamp(pressure::TICK, INTERVAL_MAX)
     }
 }
 

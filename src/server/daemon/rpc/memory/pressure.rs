@@ -1,7 +1,7 @@
 //! Measures the memory of this process, and slows clients down when it is near the limit.
 //!
 //! Bytes that clients send or are sent use up an allowance, and the memory is measured again when it is gone. The
-//! allowance is half of the free memory, so even a burst cannot pass the limit unnoticed. Under pressure, only
+//! allowance is a quarter of the free memory, so even a burst cannot pass the limit unnoticed. Under pressure, only
 //! `server::overload` renews it, which limits the growth to a rate that its shedding can follow.
 
 use std::fs::File;
@@ -33,9 +33,12 @@ struct Gauge {
     is_releasing_eagerly: bool,
 }
 
-/// Returns the memory at which the pressure is high.
-pub(crate) fn high_bytes(limit_bytes: u64) -> u64 {
-    limit_bytes / 4 * 3
+/// One measurement of the anonymous memory.
+#[derive(Clone, Copy)]
+pub(crate) struct Reading {
+    pub(crate) bytes: u64,
+    /// How much it may grow before it must be measured again.
+    pub(crate) headroom_bytes: u64,
 }
 
 /// Starts measuring. The calling thread must call [`measure`] regularly, and is unparked when the pressure rises.
@@ -50,28 +53,32 @@ pub(crate) fn stop() {
     measure();
 }
 
-/// Returns the anonymous memory of the process, and renews the allowance.
-pub(crate) fn measure() -> Option<u64> {
-    let mut gauge = GAUGE.lock();
-    let Some((gauge, bytes)) =
-        gauge.as_mut().and_then(|gauge| anonymous_bytes(&gauge.statm).map(|bytes| (gauge, bytes)))
-    else {
+/// Measures the process, and renews the allowance.
+pub(crate) fn measure() -> Option<Reading> {
+    let reading = GAUGE.lock().as_mut().and_then(Gauge::measure);
+    if reading.is_none() {
         IS_HIGH.store(false, Ordering::Relaxed);
         ALLOWANCE.store(i64::MAX, Ordering::Relaxed);
-        return None;
-    };
-    let eager_bytes = gauge.limit_bytes / 8 * if gauge.is_releasing_eagerly { 3 } else { 4 };
-    if gauge.is_releasing_eagerly != (bytes >= eager_bytes) {
-        gauge.is_releasing_eagerly = bytes >= eager_bytes;
-        kvorum_allocator::release_eagerly(gauge.is_releasing_eagerly);
     }
-    let free_bytes = high_bytes(gauge.limit_bytes).saturating_sub(bytes);
-    ALLOWANCE
-        .store((free_bytes / 2).max(gauge.limit_bytes / ALLOWANCE_DIVISOR).cast_signed(), Ordering::Relaxed);
-    if !IS_HIGH.swap(free_bytes == 0, Ordering::Relaxed) && free_bytes == 0 {
-        gauge.monitor.unpark();
+    reading
+}
+
+impl Gauge {
+    fn measure(&mut self) -> Option<Reading> {
+        let (bytes, eighth) = (anonymous_bytes(&self.statm)?, self.limit_bytes / 8);
+        let is_eager = bytes >= eighth * if self.is_releasing_eagerly { 2 } else { 3 };
+        if std::mem::replace(&mut self.is_releasing_eagerly, is_eager) != is_eager {
+            kvorum_allocator::release_eagerly(is_eager);
+        }
+        // While the allocator keeps freed memory, every copy of the data adds up.
+        let headroom_bytes = (eighth * if is_eager { 6 } else { 4 }).saturating_sub(bytes);
+        let allowance = (headroom_bytes / 4).max(self.limit_bytes / ALLOWANCE_DIVISOR);
+        ALLOWANCE.store(allowance.cast_signed(), Ordering::Relaxed);
+        if !IS_HIGH.swap(headroom_bytes == 0, Ordering::Relaxed) && headroom_bytes == 0 {
+            self.monitor.unpark();
+        }
+        Some(Reading { bytes, headroom_bytes })
     }
-    Some(bytes)
 }
 
 fn anonymous_bytes(statm: &File) -> Option<u64> {
@@ -90,6 +97,13 @@ pub(in crate::rpc) fn is_high() -> bool {
 /// Deducts bytes that may stay in a buffer from the allowance.
 pub(crate) fn count(bytes: usize) {
     ALLOWANCE.fetch_sub(bytes as i64, Ordering::Relaxed);
+}
+
+/// Like [`count`], for applied entries, which cannot wait.
+pub(crate) fn count_applied(bytes: usize) {
+    if !is_high() && ALLOWANCE.fetch_sub(bytes as i64, Ordering::Relaxed) <= bytes as i64 {
+        measure();
+    }
 }
 
 /// Waits while the allowance is used up.
