@@ -123,8 +123,8 @@ impl<'a> Search<'a> {
             return Err(Problem::new(issuer, problem).into());
         }
         let path = [below, &[issuer]].concat();
+        check_certificate(issuer, self.usage, self.now)?;
         if !is_root {
-            check_certificate(issuer, self.usage, self.now)?;
             return self.complete(&path);
         }
         name_constraints::check(&path, &mut self.name_comparisons_left)?;

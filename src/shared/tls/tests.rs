@@ -208,6 +208,15 @@ fn ordinary_and_ca_leaves_follow_the_same_rules() {
 }
 
 #[test]
+fn the_restrictions_of_a_trusted_ca_apply() {
+    const UNKNOWN: Edit = |params| add_critical(params, &[1, 2, 3, 4], &[5, 0]);
+    for (edit, is_accepted) in [(KEEP, true), (SERVER_ONLY, false), (UNKNOWN, false)] {
+        let root = issue("root", None, &[CA, edit]);
+        assert_eq!(verify(&[&issue("leaf", Some(&root), &[])], &[&root]).is_ok(), is_accepted);
+    }
+}
+
+#[test]
 fn a_required_policy_must_run_through_the_whole_path() {
     const ONE: Edit = |params| add_critical(params, &[2, 5, 29, 32], b"\x30\x06\x30\x04\x06\x02\x2a\x01");
     const TWO: Edit = |params| add_critical(params, &[2, 5, 29, 32], b"\x30\x06\x30\x04\x06\x02\x2a\x02");
