@@ -34,6 +34,7 @@ use crate::pending::proposals::{Proposals, Proposed};
 use crate::pending::reads::Reads;
 use crate::recovery::position;
 use crate::requests::admission::Admission;
+use crate::requests::write_check::WriteCheck;
 use crate::timing::Timing;
 use crate::transport::peer::PeerState;
 use crate::transport::peers::Peers;
@@ -69,6 +70,7 @@ pub(crate) struct Parts {
     pub changes: Arc<MembershipChanges>,
     pub negotiation: Arc<LevelNegotiation>,
     pub admission: Arc<Admission>,
+    pub write_check: WriteCheck,
     pub leases: Arc<LeaseClient>,
 }
 
@@ -90,8 +92,16 @@ impl Handle {
     /// error, it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
         let permit = self.parts.admission.admit(&command).await?;
+        self.parts.write_check.record_write(&self.parts.applied);
         let response = self.parts.proposals.enqueue(command, self.parts.max_request_bytes, permit)?;
         response.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Succeeds unless writes through this member are stuck. It may write an entry without effect to find out.
+    #[doc(hidden)]
+    pub async fn check_writes(&self) -> Result<(), Error> {
+        let Parts { write_check, status, timing, applied, proposals, .. } = &*self.parts;
+        write_check.run(status.get().last_log, timing.heartbeat, applied, proposals).await
     }
 
     /// Renews a lease at the leader. Returns its TTL in seconds, or `None` if it does not exist.

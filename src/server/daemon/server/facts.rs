@@ -52,6 +52,9 @@ impl Facts for Running {
             let read = async {
                 self.raft.read_index().await?;
                 self.ready.cancelled().await;
+                if !self.raft.is_forwarding_blocked() {
+                    self.raft.check_writes().await?;
+                }
                 Ok::<_, raft::Error>(())
             };
             match tokio::time::timeout(self.request_timeout, read).await {

@@ -6,6 +6,7 @@
 
 pub(crate) mod checkpoint;
 pub(crate) mod reclaim;
+pub(crate) mod replay;
 pub(crate) mod retention;
 pub(crate) mod state_machine;
 pub(crate) mod store;

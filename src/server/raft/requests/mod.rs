@@ -12,3 +12,4 @@ pub(crate) mod forwarded;
 pub(crate) mod leadership;
 pub(crate) mod read_index;
 pub(crate) mod submit;
+pub(crate) mod write_check;

@@ -32,6 +32,7 @@ use crate::lease::leader::LeaseLeader;
 use crate::lease::timers::LeaseTimers;
 use crate::log::Raft;
 use crate::log::reclaim::Reclaimer;
+use crate::log::replay::replay;
 use crate::log::retention::Retention;
 use crate::log::state_machine::{ApplyContext, StateMachine};
 use crate::log::store::{CommitHint, LogStore, VoteStore};
@@ -62,6 +63,7 @@ use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::leadership::LeadershipCheck;
 use crate::requests::read_index::ReadIndex;
 use crate::requests::submit::Submitter;
+use crate::requests::write_check::WriteCheck;
 use crate::resources::capacity::{Capacity, CapacityCheck};
 use crate::resources::engine::AsyncEngine;
 use crate::resources::flow_control::{FlowControl, Window};
@@ -95,9 +97,10 @@ pub(super) async fn open(
     callers: &Callers,
 ) -> Result<Handle, StartError> {
     let (pre_vote, has_resources) = (start.pre_vote, start.resources.is_some());
-    let (builder, log, state_machine) = open_storage(start, host, callers)?;
+    let (builder, mut log, mut state_machine) = open_storage(start, host, callers)?;
     // Replaying the WAL writes the values after the checkpoint again, so their old segments must go first.
     builder.engine.segments().remove_unused().map_err(StartError::Checkpoint)?;
+    replay(&mut log, &mut state_machine).await.map_err(|error| StartError::Raft(error.to_string()))?;
     let network = Arc::new(builder.network());
     let raft =
         Raft::new(builder.me, Arc::new(config), ClientFactory(Arc::clone(&network)), log, state_machine)
@@ -313,6 +316,7 @@ impl Builder {
         let admission = Arc::new(self.admission(&raft, &negotiation));
         let leases = Arc::new(self.lease_client());
         Parts {
+            write_check: WriteCheck::default(),
             timing: self.timing,
             max_request_bytes: self.max_request_bytes,
             status: self.status.clone(),

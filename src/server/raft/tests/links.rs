@@ -107,6 +107,23 @@ async fn a_silent_forward_link_is_replaced_and_a_refused_one_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stuck_writes_are_reported_until_entries_arrive_again() {
+    let mut cluster = TestCluster::at_latest_level([1], 10_000).await;
+    let learner = cluster.newcomer(2, true).await;
+    cluster.change(1, Change::Add(learner)).await.unwrap();
+    cluster.expect_write(2).await;
+    cluster.handle(2).check_writes().await.unwrap();
+
+    cluster.inject(2, APPEND, Fault::Refuse);
+    cluster.members[&2].cut();
+    let wait = Duration::from_millis(500);
+    while matches!(timeout(wait, cluster.put(2, "key")).await, Ok(Ok(_))) {}
+    assert!(!matches!(timeout(wait, cluster.handle(2).check_writes()).await, Ok(Ok(()))));
+    cluster.members[&2].link_faults.0.lock().clear();
+    timeout(PATIENCE, async { while cluster.handle(2).check_writes().await.is_err() {} }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_accepts_no_forward_link_is_replaced() {
     let cluster = TestCluster::found([1, 2, 3]).await;
     let blocked = cluster.leader().await;
