@@ -43,11 +43,11 @@ impl DataDir {
         let wal = wal_path(root, wal_dir);
         Staging::resume(root, wal_dir).map_err(io_error)?;
         refuse_foreign(root, &wal)?;
-        if !member.exists() && root.join(ETCD_GUARD_FILE).is_file() {
+        if !member.join("identity.json").exists() && root.join(ETCD_GUARD_FILE).is_file() {
             tracing::warn!(
                 data_dir = %root.display(),
-                "the member directory was removed, so this member starts without data; if you meant to restore \
-                 a snapshot, stop the member, delete the data directory and restore again"
+                "the member directory was removed or never completed, so this member starts without data; if you \
+                 meant to restore a snapshot, stop the member, delete the data directory and restore again"
             );
         }
         let disk = Disk::default();

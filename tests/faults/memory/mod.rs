@@ -124,7 +124,7 @@ fn a_full_index_refuses_puts_until_keys_are_deleted() {
                 Err(error) => break error,
             }
         };
-        assert!((50_000..keys / 2).contains(&deleted), "{deleted}");
+        assert!((30_000..keys / 2).contains(&deleted), "{deleted}");
         assert_exhausted(&refusal, "compact");
         compact(&client).await;
         delete(&client, deleted, deleted + 10_000).await.unwrap();

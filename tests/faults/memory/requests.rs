@@ -100,7 +100,7 @@ fn outcome<T>(result: Result<T, Status>) -> Outcome {
         Code::ResourceExhausted => Outcome::Refused,
         _ if text.starts_with("kvorum: ") || text.contains(": too many ") => Outcome::Refused,
         Code::Unavailable if text.starts_with("etcdserver: ") => Outcome::TimedOut,
-        _ if status.source().is_some() => Outcome::Shed,
+        _ if status.source().is_some() || text.starts_with("cannot read the request") => Outcome::Shed,
         _ => panic!("unclear refusal: {status:?}"),
     }
 }
@@ -254,9 +254,14 @@ impl Target {
             .await
     }
 
+    /// Deletes the last third of each prefix, and all of it, through all members at once.
     async fn range_deletes(&self) -> Vec<Outcome> {
-        burst(PREFIXES, async |number| self.kv(number).delete_range(delete(&format!("p{number}"))).await)
-            .await
+        let request = |number: usize| {
+            let (name, first) =
+                (format!("p{}", number / 2), if number.is_multiple_of(2) { 30_000 } else { 0 });
+            pb::DeleteRangeRequest { key: format!("{name}/{first:06}").into(), ..delete(&name) }
+        };
+        burst(2 * PREFIXES, async |number| self.kv(number).delete_range(request(number)).await).await
     }
 
     async fn open_watch(&self, channel: Channel, name: &str) -> Result<Streaming<pb::WatchResponse>, Status> {
@@ -342,7 +347,7 @@ impl Target {
     }
 
     async fn websockets(&self) -> Vec<Outcome> {
-        let request = json!({"create_request": {"key": base64([b'k'; 190_000])}}).to_string();
+        let request = json!({"create_request": {"key": base64([b'k'; 48_000])}}).to_string();
         let call = async |_| {
             let Ok(mut socket) = Gateway::new(&self.urls[0]).try_websocket("/v3/watch").await else {
                 return Outcome::Shed;
@@ -404,7 +409,7 @@ impl Target {
         burst(100, call).await
     }
 
-    /// Connections beyond the limit wait until others close.
+    /// Connections beyond the limit replace idle ones.
     async fn connections(&self) -> Vec<Outcome> {
         let call = async |_| {
             let mut kv = self.kv(0);
@@ -412,7 +417,7 @@ impl Target {
             sleep(STALL / 2).await;
             read
         };
-        burst(700, call).await
+        burst(1200, call).await
     }
 
     async fn maintenance(&self) -> Vec<Outcome> {

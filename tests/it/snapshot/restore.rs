@@ -241,6 +241,7 @@ fn a_restore_replaces_a_removed_member_directory_and_an_empty_start_warns() {
 
         member.stop().await;
         fs::remove_dir_all(member.data_dir.join("member")).unwrap();
+        fs::create_dir(member.data_dir.join("member")).unwrap();
         start(&mut member).await;
         assert!(member.log_text().contains(WARNING));
     });

@@ -11,7 +11,7 @@ use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::apply::{Command, Outcome};
 use kvorum_state::mvcc::{
-    self, Entry, Op, OpResult, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
+    self, Entry, KeyRange, Op, OpResult, PlannedRange, RangeOp, SortTarget, Store, TxnOp, TxnResult,
 };
 use kvorum_telemetry::metrics::Metrics;
 use tonic::{Response, Status};
@@ -111,6 +111,7 @@ impl Kv {
             Outcome::Put(result) => {
                 offload_if_large(answer::put(self.headers.at(result.revision), result), reservation)
             }
+            Outcome::ResponseTooLarge { revision } => Err(status::applied_without_response(revision)),
             _ => Err(wrong_outcome("put")),
         }
     }
@@ -127,6 +128,7 @@ impl Kv {
                 let message = answer::delete_range(self.headers.at(result.revision), result);
                 Ok(with_key_count(offload_if_large(message, reservation)?, keys))
             }
+            Outcome::ResponseTooLarge { revision } => Err(status::applied_without_response(revision)),
             _ => Err(wrong_outcome("delete range")),
         }
     }
@@ -141,9 +143,12 @@ impl Kv {
         let (result, reservation) = if is_read_only {
             self.read_txn(op).await?
         } else {
-            let reservation = self.reads.admit(&op).await?;
+            let reservation = self.admit_write(&op).await?;
             match self.consensus.propose(&call.caller, Command::Txn(op)).await? {
                 Outcome::Txn(result) => (result, reservation),
+                Outcome::ResponseTooLarge { revision } => {
+                    return Err(status::applied_without_response(revision));
+                }
                 _ => return Err(wrong_outcome("txn")),
             }
         };
@@ -181,7 +186,15 @@ impl Kv {
     }
 
     async fn admit(&self, op: Op) -> Result<Reservation, Status> {
-        self.reads.admit(&TxnOp { success: vec![op], ..TxnOp::default() }).await
+        self.admit_write(&TxnOp { success: vec![op], ..TxnOp::default() }).await
+    }
+
+    async fn admit_write(&self, op: &TxnOp) -> Result<Reservation, Status> {
+        // A member that lags would estimate from old data.
+        if self.reads.is_limited() && returns_unlimited_range(op) {
+            self.consensus.read_index().await?;
+        }
+        self.reads.admit(op).await
     }
 
     /// Returns the frames of a RangeStream's next message, and the cursor for the one after it.
@@ -251,6 +264,15 @@ impl Kv {
 /// Returns whether a range can be encoded in one go.
 fn is_small(planned: &PlannedRange) -> bool {
     planned.entries.iter().map(Entry::stored_len).try_fold(SMALL_BYTES, usize::checked_sub).is_some()
+}
+
+fn returns_unlimited_range(txn: &TxnOp) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|op| match op {
+        Op::Range(op) => !op.count_only && op.limit <= 0 && !matches!(op.range, KeyRange::One(_)),
+        Op::Delete(op) => op.prev_kv && !matches!(op.range, KeyRange::One(_)),
+        Op::Txn(op) => returns_unlimited_range(op),
+        Op::Put(_) => false,
+    })
 }
 
 fn count_keys(result: &OpResult) -> usize {

@@ -65,7 +65,7 @@ pub(super) fn is_memory_limit(status: &Status) -> bool {
 }
 
 pub(super) fn too_many_streams() -> Status {
-    memory_limit("no more watch streams, locks or elections", "close some, use another member")
+    memory_limit("no more streams, locks or elections", "close some, use another member")
 }
 
 pub(super) fn stream_message_too_large() -> Status {
@@ -77,6 +77,14 @@ pub(super) fn too_many_elements(count: usize, allowed: usize) -> Status {
         &format!("{allowed} operations or list items in a request, but this one has {count}"),
         "split it",
     )
+}
+
+/// The code is neither one of a refusal nor one that clients retry.
+pub(super) fn applied_without_response(revision: kvorum_core::types::Revision) -> Status {
+    Status::internal(format!(
+        "kvorum: the write was applied at revision {revision}, but concurrent writes made its response too large for \
+         this member's memory limit; read the keys with a Range request"
+    ))
 }
 
 pub(super) fn memory_pressure() -> Status {

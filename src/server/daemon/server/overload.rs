@@ -94,9 +94,25 @@ impl Clients {
         client
     }
 
+    fn open(&self) -> Vec<Arc<Client>> {
+        let clients = self.0.lock();
+        clients
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|client| !client.is_shed.load(Ordering::Relaxed))
+            .collect()
+    }
+
+    /// Closes the oldest of the connections that have the fewest calls.
+    pub(super) fn evict_one(&self) {
+        self.open()
+            .iter()
+            .min_by_key(|client| Arc::strong_count(&client.ticket))
+            .inspect(|client| client.shed());
+    }
+
     fn shed(&self, memory_bytes: u64, limit_bytes: u64) {
-        let mut open: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
-        open.retain(|client| !client.is_shed.load(Ordering::Relaxed));
+        let open = self.open();
         let loads: Vec<_> = open.iter().map(|client| Arc::strong_count(&client.ticket)).collect();
         let victims = choose_victims(&loads);
         victims.iter().for_each(|victim| open[*victim].shed());
@@ -150,6 +166,15 @@ mod tests {
         let mut policy = Policy { limit_bytes: 256 << 20, shed_at_bytes: 0 };
         let decisions = [100, 192, 224, 224, 225, 200, 224].map(|mib: u64| policy.must_shed(mib << 20));
         assert_eq!(decisions, [false, false, true, false, true, false, true]);
+    }
+
+    #[test]
+    fn an_idle_connection_is_evicted_before_a_busy_or_a_new_one() {
+        let clients = Clients::default();
+        let open = [(); 3].map(|()| clients.add());
+        let _call = open[0].ticket.clone();
+        clients.evict_one();
+        assert_eq!(open.map(|client| client.is_shed.load(Ordering::Relaxed)), [false, true, false]);
     }
 
     #[test]

@@ -40,6 +40,7 @@ const HTTP1_HEADERS_MAX: usize = 1000;
 const HTTP1_BUFFER_BYTES_MAX: usize = 408 << 10;
 /// Calls that a client may cancel while the server is stalled. Beyond this, h2 closes the connection.
 const CANCELLED_CALLS_MAX: usize = 65_536;
+const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
 const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How connections are served.
@@ -143,6 +144,16 @@ impl Pool {
         Pool { permits, stop: CancellationToken::new(), tracker: TaskTracker::new(), clients: None }
     }
 
+    /// Under a memory limit, idle clients can fill the pool, so it evicts them rather than starve probes and renewals.
+    async fn wait_for_place(&self) -> Option<OwnedSemaphorePermit> {
+        loop {
+            match tokio::time::timeout(EVICTION_INTERVAL, self.permits.clone().acquire_owned()).await {
+                Ok(permit) => return permit.ok(),
+                Err(_) => self.clients.iter().for_each(|clients| clients.evict_one()),
+            }
+        }
+    }
+
     pub(super) fn slot(&self, permit: OwnedSemaphorePermit) -> ConnectionSlot {
         ConnectionSlot { _permit: permit, client: self.clients.as_ref().map(|clients| clients.add()) }
     }
@@ -177,7 +188,7 @@ pub(super) async fn serve(
                     "connection limit reached; close idle clients or raise the file descriptor limit or the memory limit"
                 );
             }
-            let Ok(permit) = pool.permits.clone().acquire_owned().await else { return };
+            let Some(permit) = pool.wait_for_place().await else { return };
             let place = pool.slot(permit);
             if handshakes.is_plain_only() {
                 pool.tracker.spawn(serve_connection(socket.into(), place, stage.clone(), http));

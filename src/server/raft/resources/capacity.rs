@@ -125,9 +125,9 @@ impl IndexMemory {
         self.alarm_bytes.saturating_sub(self.counted_bytes())
     }
 
-    /// Returns the size up to which the index may grow while the alarm is raised.
+    /// Returns the size up to which the index may grow while the alarm is raised. A snapshot install holds two.
     fn ceiling(&self) -> u64 {
-        self.alarm_bytes.max(self.available / 4 * 3)
+        self.alarm_bytes.max(self.available / 8 * 5)
     }
 
     fn is_wasted(&self) -> bool {
@@ -385,7 +385,7 @@ mod tests {
     fn a_full_index_allows_deletes_after_each_compaction() {
         let space =
             |mib: u64, history| IndexMemory::new(mib << 20, 128 << 20, true).space_for_tombstones(history);
-        assert_eq!([space(32, 0), space(48, 16 << 20), space(70, 0)], [16 << 20, 0, 3 << 20]);
+        assert_eq!([space(32, 0), space(40, 8 << 20), space(70, 0)], [8 << 20, 0, 2560 << 10]);
     }
 
     #[test]

@@ -212,7 +212,7 @@ struct DeleteSpace {
 impl DeleteSpace {
     fn measure(store: &Store, index: IndexMemory) -> Self {
         Self {
-            free_bytes: index.space_for_tombstones(store.superseded_count() * TOMBSTONE_BYTES),
+            free_bytes: index.space_for_tombstones(store.history_bytes()),
             all_keys_bytes: store.index_bytes() + store.key_count() * TOMBSTONE_BYTES,
         }
     }

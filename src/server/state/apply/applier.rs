@@ -342,6 +342,10 @@ impl Applier {
         };
         let mut txn = self.state.store().write().on_lease_changes(&move_keys);
         let outcome = change(&mut txn)?;
+        let outcome = match txn.is_response_truncated() {
+            true => Outcome::ResponseTooLarge { revision: txn.revision() },
+            false => outcome,
+        };
         let (revision, events) = txn.commit();
         Ok(Done { outcome, revision, events })
     }

@@ -40,6 +40,10 @@ pub enum Outcome {
         /// The step has started a session or changed the phase.
         is_transition: bool,
     },
+    /// A write was applied, but what it read exceeds the limit of the member that proposed it.
+    ResponseTooLarge {
+        revision: Revision,
+    },
 }
 
 /// Why a command changed nothing. Answered to the client; the same on every member.

@@ -45,7 +45,7 @@ impl Entry {
         ValueRef::of(&self.record()).range().len()
     }
 
-    pub(super) fn head_len(&self) -> usize {
+    pub(crate) fn head_len(&self) -> usize {
         self.record().len
     }
 

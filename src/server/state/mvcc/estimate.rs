@@ -89,8 +89,7 @@ fn of_step<'a>(view: &mut impl View, step: &'a Op, puts: &mut Vec<&'a PutOp>) ->
     match step {
         Op::Range(op) if !op.count_only => {
             let visible = puts.iter().filter(|put| op.range.contains(&put.key));
-            of_range(view, op)
-                + visible.map(|put| of_key_value(put.key.len() + put.value.len())).sum::<usize>()
+            of_range(view, op) + visible.map(|put| of_put(view, put)).sum::<usize>()
         }
         Op::Put(op) => {
             puts.push(op);
@@ -99,6 +98,13 @@ fn of_step<'a>(view: &mut impl View, step: &'a Op, puts: &mut Vec<&'a PutOp>) ->
         Op::Delete(op) if op.prev_kv => of_previous(view, &op.range),
         Op::Txn(op) => of_txn(view, op, puts),
         Op::Range(_) | Op::Delete(_) => 0,
+    }
+}
+
+fn of_put(view: &mut impl View, put: &PutOp) -> usize {
+    match put.ignore_value {
+        true => of_previous(view, &KeyRange::One(put.key.clone())),
+        false => of_key_value(put.key.len() + put.value.len()),
     }
 }
 
@@ -128,7 +134,7 @@ fn of_range(view: &mut impl View, op: &RangeOp) -> usize {
 }
 
 /// The data is in memory twice: loaded and encoded.
-fn of_key_value(bytes: usize) -> usize {
+pub(super) fn of_key_value(bytes: usize) -> usize {
     LOADED_KEY_BYTES + 2 * bytes
 }
 

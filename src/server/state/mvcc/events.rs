@@ -33,13 +33,12 @@ impl Store {
         Ok((found.into_iter().map(events).collect(), next))
     }
 
-    /// Visits the events of a revision above the compacted one, in pieces and without their values.
-    pub(crate) fn visit_event_heads(&self, revision: Revision, mut visit: impl FnMut(&[Event])) {
+    /// Visits the records of a revision above the compacted one, in pieces.
+    pub(crate) fn visit_revision(&self, revision: Revision, mut visit: impl FnMut(Vec<Entry>)) {
         let next_part = |chunk| self.read().log.part(chunk, revision, revision);
         for part in std::iter::successors(next_part(0), |part| next_part(part.chunk + 1)) {
             let written = part.records().filter(|(_, record, _)| record.stamp.main == revision);
-            let entries = written.map(|(offset, ..)| Entry { block: Arc::clone(&part.block), offset });
-            visit(&entries.map(|entry| entry.event_head()).collect::<Vec<_>>());
+            visit(written.map(|(offset, ..)| Entry { block: Arc::clone(&part.block), offset }).collect());
         }
     }
 

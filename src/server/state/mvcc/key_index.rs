@@ -19,6 +19,7 @@ use std::ops::Bound;
 
 use kvorum_core::types::Revision;
 
+use super::estimate::TOMBSTONE_BYTES;
 use super::log::{Location, Log};
 use super::op::KeyRange;
 use super::ordered::{Keys, LiveCount, Ordered, Position};
@@ -88,6 +89,8 @@ pub(super) struct KeyIndex {
     histories: Histories,
     keys: u64,
     versions: u64,
+    /// The length of the keys of all changes but the last of each key.
+    superseded_key_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -147,8 +150,8 @@ impl KeyIndex {
         20 * self.keys + 64 * histories + 48 * (self.versions - self.keys)
     }
 
-    pub(super) fn superseded_count(&self) -> u64 {
-        self.versions - self.keys
+    pub(super) fn history_bytes(&self) -> u64 {
+        (self.versions - self.keys) * TOMBSTONE_BYTES + self.superseded_key_bytes
     }
 
     fn keys<'a>(&'a self, log: &'a Log) -> KeysInLog<'a> {
@@ -204,6 +207,7 @@ impl KeyIndex {
                 return self.slots.insert(position, key, Slot::only(version.place), &keys);
             }
         };
+        self.superseded_key_bytes += key.len() as u64;
         self.slots.clear_live_count(position);
         match self.slots.get(position).unpack() {
             Unpacked::Many(number) => self.histories.lists[number].push_back(version),
@@ -230,6 +234,7 @@ impl KeyIndex {
                 let history = &mut self.histories.lists[number];
                 if let Some(i) = index_of(history, location) {
                     history.remove(i);
+                    self.superseded_key_bytes -= key.len() as u64;
                     self.versions -= 1;
                 }
                 if history.len() == 1 {

@@ -1,7 +1,7 @@
 //! Collects the events of one write, up to a memory limit.
 //!
-//! A small entry can change any number of keys. Past the limit, its events are dropped, and its watchers read them
-//! from the history.
+//! A small entry can change any number of keys. Past the limit, its events are dropped, and the watch hub finds
+//! them in the store.
 
 use super::op::Event;
 

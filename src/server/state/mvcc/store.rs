@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::types::{LeaseId, Revision};
@@ -74,6 +74,7 @@ struct Shared {
     /// Whether the feature level allows values in the segments.
     uses_segments: AtomicBool,
     event_limit: OnceLock<EventLimit>,
+    response_bytes_max: AtomicUsize,
     /// Held through one step of trimming. Comes before both other locks.
     trimming: Mutex<()>,
     pins: Mutex<Pins>,
@@ -166,6 +167,7 @@ impl Store {
             segments: OnceLock::new(),
             uses_segments: AtomicBool::new(false),
             event_limit: OnceLock::new(),
+            response_bytes_max: AtomicUsize::new(usize::MAX),
             trimming: Mutex::default(),
             pins: Mutex::default(),
             changed: Condvar::new(),
@@ -179,6 +181,17 @@ impl Store {
     #[doc(hidden)]
     pub fn limit_events(&self, bytes: usize, on_omitted: impl Fn(&[Event]) + Send + Sync + 'static) {
         self.shared.event_limit.get_or_init(|| EventLimit { bytes, on_omitted: Box::new(on_omitted) });
+    }
+
+    /// Makes a write leave out what it reads once that exceeds `bytes`, as [`Store::estimate_response`] counts it.
+    /// The store may have grown between the estimate and the write.
+    #[doc(hidden)]
+    pub fn limit_write_responses(&self, bytes: usize) {
+        self.shared.response_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn response_bytes_max(&self) -> usize {
+        self.shared.response_bytes_max.load(Ordering::Relaxed)
     }
 
     /// Returns the import that the history comes from, or 0. It changes before another history replaces this one,
@@ -239,10 +252,10 @@ impl Store {
         self.read().log.dead_head_bytes()
     }
 
-    /// Returns the number of records that a compaction at the current revision would discard, at least.
+    /// Estimates the memory that a compaction at the current revision would free.
     #[doc(hidden)]
-    pub fn superseded_count(&self) -> u64 {
-        self.read().index.superseded_count()
+    pub fn history_bytes(&self) -> u64 {
+        self.read().index.history_bytes()
     }
 
     pub(crate) fn last_large_write(&self) -> Revision {

@@ -14,6 +14,7 @@ use parking_lot::RwLockWriteGuard;
 
 use super::effort::SOON_DONE_KEYS;
 use super::entry::Entry;
+use super::estimate::of_key_value;
 use super::key_index::{Place, Version};
 use super::op::{DeleteOp, DeleteResult, Event, EventKind, KeyValue, PutOp, PutResult, RangeOp, RangeResult};
 use super::ordered::Position;
@@ -56,6 +57,8 @@ pub(crate) struct WriteTxn<'a> {
     on_lease_changes: &'a dyn Fn(Vec<LeaseChange>),
     /// Bytes of copied values since the last write to disk.
     copied_bytes: usize,
+    /// The memory that the response may still take. `None` once it has needed more.
+    response_bytes_left: Option<usize>,
 }
 
 impl<'a> WriteTxn<'a> {
@@ -73,6 +76,7 @@ impl<'a> WriteTxn<'a> {
             lease_changes: Vec::new(),
             on_lease_changes: &drop,
             copied_bytes: 0,
+            response_bytes_left: Some(store.response_bytes_max()),
         }
     }
 
@@ -119,6 +123,18 @@ impl<'a> WriteTxn<'a> {
         (revision, self.events.finish())
     }
 
+    /// Returns whether the response has lost data to its limit. The write itself is complete.
+    pub(crate) fn is_response_truncated(&self) -> bool {
+        self.response_bytes_left.is_none()
+    }
+
+    /// Counts key-values of these sizes into the response, and returns whether it still fits.
+    fn fits_response(&mut self, mut sizes: impl Iterator<Item = usize>) -> bool {
+        let subtract = |left| sizes.try_fold(left, |left: usize, size| left.checked_sub(of_key_value(size)));
+        self.response_bytes_left = self.response_bytes_left.and_then(subtract);
+        self.response_bytes_left.is_some()
+    }
+
     /// Lets readers in, and passes on the lease changes so far.
     fn end_slice(&mut self) {
         let (changes, apply) = (std::mem::take(&mut self.lease_changes), self.on_lease_changes);
@@ -141,7 +157,7 @@ impl<'a> WriteTxn<'a> {
     }
 
     pub(crate) fn put(&mut self, op: &PutOp, is_awaited: IsAwaited<'_>) -> Result<PutResult, Error> {
-        let wants_previous = op.prev_kv && is_awaited();
+        let wants_previous = op.prev_kv && is_awaited() && !self.is_response_truncated();
         let previous_kv = if wants_previous || op.ignore_value { self.get(&op.key)? } else { None };
         let main = self.next();
         let position = self.space.index.find(&op.key, &self.space.log);
@@ -176,7 +192,9 @@ impl<'a> WriteTxn<'a> {
             let store = self.store;
             self.unlocked(|| store.spill());
         }
-        Ok(PutResult { revision: main, prev_kv: previous_kv.filter(|_| wants_previous) })
+        let fits =
+            |kv: &KeyValue| wants_previous && self.fits_response([kv.key.len() + kv.value.len()].into_iter());
+        Ok(PutResult { revision: main, prev_kv: previous_kv.filter(fits) })
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<KeyValue>, Error> {
@@ -201,6 +219,9 @@ impl<'a> WriteTxn<'a> {
             deleted += places.len() as i64;
             places.drain(..).for_each(|place| self.delete_at(place));
             if after.is_none() {
+                if !self.fits_response(previous.iter().map(data_len)) {
+                    previous.clear();
+                }
                 let prev_kvs = self.unlocked(|| Entry::load(&previous))?;
                 return Ok(DeleteResult { revision: self.revision(), deleted, prev_kvs });
             }
@@ -248,10 +269,14 @@ impl<'a> WriteTxn<'a> {
     /// For a read that was checked before anything was written; without keys and count unless somebody waits
     /// for them.
     pub(super) fn range(&mut self, op: &RangeOp, is_awaited: IsAwaited<'_>) -> Result<RangeResult, Error> {
-        if !is_awaited() {
-            return Ok(RangeResult { revision: self.revision(), ..RangeResult::default() });
+        let omitted = RangeResult { revision: self.revision(), ..RangeResult::default() };
+        if !is_awaited() || self.is_response_truncated() {
+            return Ok(omitted);
         }
-        range::range(self, op, Count::All)
+        match range::range(&mut ResponseView(self), op, Count::All) {
+            Err(_) if self.is_response_truncated() => Ok(omitted),
+            result => result,
+        }
     }
 
     /// Appends one change to log and index.
@@ -307,5 +332,40 @@ impl View for WriteTxn<'_> {
             RwLockWriteGuard::bump(&mut self.space);
         }
         Some(read(&self.space))
+    }
+}
+
+fn data_len(entry: &Entry) -> usize {
+    entry.fields().key.len() + entry.value_len()
+}
+
+/// A write as its ranges see it. Unlike its compares, they fail when the response reaches its limit.
+struct ResponseView<'a, 'b>(&'a mut WriteTxn<'b>);
+
+impl View for ResponseView<'_, '_> {
+    fn revision(&self) -> Revision {
+        self.0.revision()
+    }
+
+    fn compacted(&self) -> Revision {
+        self.0.compacted()
+    }
+
+    fn unlocked<T>(&mut self, read: impl FnOnce() -> T) -> T {
+        self.0.unlocked(read)
+    }
+
+    fn locked<T>(&mut self, at: Revision, is_resumed: bool, read: impl FnOnce(&Space) -> T) -> Option<T> {
+        self.0.locked(at, is_resumed, read)
+    }
+
+    fn charge(&mut self, entries: &[Entry], size: fn(&Entry) -> usize) -> Result<(), Error> {
+        // The error only ends the read. `WriteTxn::range` discards it.
+        if self.0.fits_response(entries.iter().map(size)) { Ok(()) } else { Err(Error::Storage) }
+    }
+
+    fn load(&mut self, entries: &[Entry]) -> Result<Vec<KeyValue>, Error> {
+        self.charge(entries, data_len)?;
+        self.0.load(entries)
     }
 }

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::BytesMut;
 use kvorum_core::types::Revision;
 
-use crate::mvcc::{Event, KeyValue};
+use crate::mvcc::{Entry, Event, KeyValue};
 
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) revision: Revision,
     pub(super) events: Box<[Event]>,
+    /// Takes the place of `events` if the write omitted them. Entries stay readable after a compaction.
+    pub(super) entries: Vec<Entry>,
     /// The memory that the events take.
     pub(super) bytes: usize,
     /// This batch's part of `total`.
@@ -44,7 +46,30 @@ impl Batch {
             kv: KeyValue { key: copy(&kv.key), value: copy(&kv.value), ..*kv },
         });
         total.fetch_add(charged, Ordering::Relaxed);
-        Batch { revision, events: events.collect(), bytes, charged, total: Arc::clone(total) }
+        Batch {
+            revision,
+            events: events.collect(),
+            entries: Vec::new(),
+            bytes,
+            charged,
+            total: Arc::clone(total),
+        }
+    }
+
+    /// Counts the heads too, because a compaction may leave them to this batch alone.
+    pub(super) fn size_of_stored(entries: &[Entry]) -> usize {
+        size_of_val(entries) + entries.iter().map(Entry::head_len).sum::<usize>()
+    }
+
+    pub(super) fn stored(
+        revision: Revision,
+        entries: Vec<Entry>,
+        charged: usize,
+        total: &Arc<AtomicUsize>,
+    ) -> Self {
+        total.fetch_add(charged, Ordering::Relaxed);
+        let bytes = Self::size_of_stored(&entries);
+        Batch { revision, events: Box::default(), entries, bytes, charged, total: Arc::clone(total) }
     }
 }
 

@@ -83,7 +83,7 @@ impl CatchUp {
             Source::History { from, .. } => {
                 store.revision().0 - from.0 < SHORT_REVISIONS && *from > store.last_large_write()
             }
-            Source::Queue(batch) => batch.events.len() <= SOON_DONE_KEYS,
+            Source::Queue(batch) => batch.events.len() + batch.entries.len() <= SOON_DONE_KEYS,
         }
     }
 
@@ -102,6 +102,9 @@ impl CatchUp {
                     current: Current::Queued(Arc::clone(batch), index),
                     previous: self.find_previous(store, event),
                 }));
+                events.reserve_exact(batch.entries.len());
+                events
+                    .extend(batch.entries.iter().filter_map(|entry| self.plan_stored(store, entry.clone())));
                 (batch.revision, Ok(None))
             }
             Source::History { from, bytes_max } => {
@@ -132,15 +135,19 @@ impl CatchUp {
                 return Ok(revision);
             }
             for entry in entries {
-                let event = entry.event_head();
-                if self.wants(&event) {
-                    let previous = self.find_previous(store, &event);
-                    bytes += entry.stored_len() + previous.as_ref().map_or(0, Entry::stored_len);
-                    events.push(PlannedEvent { current: Current::Stored(entry), previous });
+                let entry_bytes = entry.stored_len();
+                if let Some(event) = self.plan_stored(store, entry) {
+                    bytes += entry_bytes + event.previous.as_ref().map_or(0, Entry::stored_len);
+                    events.push(event);
                 }
             }
         }
         Ok(next)
+    }
+
+    fn plan_stored(&self, store: &Store, entry: Entry) -> Option<PlannedEvent> {
+        let event = Some(entry.event_head()).filter(|event| self.wants(event))?;
+        Some(PlannedEvent { current: Current::Stored(entry), previous: self.find_previous(store, &event) })
     }
 
     fn wants(&self, event: &Event) -> bool {

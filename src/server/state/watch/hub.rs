@@ -1,7 +1,7 @@
 //! The one place that hears of each revision and passes it on to the streams in step with it.
 
 use std::cell::LazyCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Waker;
@@ -13,7 +13,7 @@ use super::batch::Batch;
 use super::groups::{Groups, Synced, Token};
 use super::stream::{ITEM_BYTES, Offer, Shared, Stream};
 use super::watcher::CloseReason;
-use crate::mvcc::{Event, Store};
+use crate::mvcc::{Entry, Event, Store};
 
 /// A catch-up comes in messages of about this part of the queue limit, so that they fit the gateway's budget.
 const CATCH_UP_DIVISOR: usize = 32;
@@ -95,8 +95,8 @@ impl Hub {
         self.inner.state.lock().wake = Box::new(wake);
     }
 
-    /// Passes on a revision that the store has just reached, with all of its events or none. Watchers read omitted
-    /// events and skipped revisions from the history. Call it on the applying thread, without the store's lock. It
+    /// Passes on a revision that the store has just reached, with all of its events or none. Omitted events
+    /// and skipped revisions are read from the store. Call it on the applying thread, without the store's lock. It
     /// never waits for a stream.
     pub fn notify(&self, revision: Revision, events: &[Event]) {
         let mut state = self.inner.state.lock();
@@ -113,13 +113,9 @@ impl Hub {
             if is_next && !events.is_empty() {
                 state.tell(revision, events);
             } else if is_next && revision > store.compacted_revision() {
-                store.visit_event_heads(revision, |events| {
-                    let interested = state.groups.interested(revision, events);
-                    state.send_to_history(interested);
-                });
+                state.tell_stored(revision, store);
             } else {
-                let due = state.groups.due_by(revision);
-                state.send_to_history(due);
+                state.send_to_history(revision);
             }
         }
         state.delivered = revision;
@@ -160,13 +156,38 @@ impl Hub {
 impl State {
     fn tell(&mut self, revision: Revision, events: &[Event]) {
         let interested = self.groups.interested(revision, events);
-        if interested.is_empty() {
-            return;
+        if !interested.is_empty() {
+            let build = |charged, total: &_| Batch::new(revision, events, charged, total);
+            self.offer(revision, interested, Batch::size_of(events), build);
         }
-        let bytes = Batch::size_of(events);
+    }
+
+    /// Like [`State::tell`], for a revision whose write omitted its events.
+    fn tell_stored(&mut self, revision: Revision, store: &Store) {
+        let (mut interested, mut count, mut bytes) = (BTreeSet::new(), 0, 0);
+        store.visit_revision(revision, |entries| {
+            let events: Vec<_> = entries.iter().map(Entry::event_head).collect();
+            interested.extend(self.groups.interested(revision, &events));
+            (count, bytes) = (count + entries.len(), bytes + Batch::size_of_stored(&entries));
+        });
+        self.offer(revision, interested.into_iter().collect(), bytes, |charged, total| {
+            let mut all = Vec::with_capacity(count);
+            store.visit_revision(revision, |entries| all.extend(entries));
+            Batch::stored(revision, all, charged, total)
+        });
+    }
+
+    /// Queues a batch of `bytes`, which is built only if a stream accepts it.
+    fn offer(
+        &mut self,
+        revision: Revision,
+        interested: Vec<Token>,
+        bytes: usize,
+        build: impl FnOnce(usize, &Arc<AtomicUsize>) -> Batch,
+    ) {
         let charged = bytes + interested.len() * ITEM_BYTES;
         let is_over_limit = self.queued_bytes.load(Ordering::Relaxed) + charged > self.queued_bytes_max;
-        let batch = LazyCell::new(|| Arc::new(Batch::new(revision, events, charged, &self.queued_bytes)));
+        let batch = LazyCell::new(|| Arc::new(build(charged, &self.queued_bytes)));
         let offer = Offer { revision, bytes, is_over_limit, batch: &|| Arc::clone(&batch) };
         let mut wakers = Vec::new();
         for token in interested {
@@ -182,9 +203,9 @@ impl State {
         }
     }
 
-    /// Makes these watchers read the revisions after `delivered` from the store.
-    fn send_to_history(&mut self, tokens: Vec<Token>) {
-        for token in tokens {
+    /// Makes the watchers read the revisions up to `revision` from the store.
+    fn send_to_history(&mut self, revision: Revision) {
+        for token in self.groups.due_by(revision) {
             if let Some(watcher) = self.groups.remove(token) {
                 let next = watcher.min.max(Revision(self.delivered.0 + 1));
                 watcher.stream.fall_behind(watcher.id, token, next);

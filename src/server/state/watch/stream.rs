@@ -257,7 +257,7 @@ impl Watcher {
 
     fn deliver(&mut self, id: WatchId, batch: Arc<Batch>) -> Next {
         self.mark_told();
-        if self.prev_kv || batch.bytes > DIRECT_BYTES_MAX {
+        if self.prev_kv || batch.bytes > DIRECT_BYTES_MAX || !batch.entries.is_empty() {
             return Next::CatchUp(self.search(id, Source::Queue(batch)));
         }
         let wanted = batch.events.iter().filter(|event| wants(&self.range, self.filters, event));

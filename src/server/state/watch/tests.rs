@@ -504,7 +504,7 @@ fn a_memory_limit_splits_a_catch_up_by_size_including_previous_values() {
 }
 
 #[test]
-fn omitted_events_reach_their_watchers_and_leave_the_others_synced() {
+fn omitted_events_reach_their_watchers_even_after_a_compaction() {
     let mut world = World::new();
     let omitted = Arc::new(parking_lot::Mutex::new(0));
     let count = Arc::clone(&omitted);
@@ -526,7 +526,9 @@ fn omitted_events_reach_their_watchers_and_leave_the_others_synced() {
         world.apply(Command::DeleteRange(DeleteOp { range: all().range, prev_kv: false }));
     assert_eq!((events.len(), *omitted.lock()), (0, keys.len()));
     world.hub.notify(revision, &events);
-    assert_eq!(world.hub.counts().slow, 2);
+    world.apply(put("later", "v"));
+    world.compact(53);
+    world.applier.state().store().finish_compaction();
     let deletes: Vec<_> = keys.iter().map(|key| format!("-{key}@52")).collect();
     assert_eq!(
         streams.each_mut().map(|stream| told(&world, stream).concat()),

@@ -7,6 +7,7 @@ use axum::body::Body;
 use futures::StreamExt;
 use tonic::Status;
 
+use super::pressure;
 use super::uploads::{EXPANSION_MAX, SMALL_BYTES};
 use crate::rpc::meter::MessageCounter;
 use crate::rpc::status;
@@ -18,31 +19,36 @@ const STREAM_MESSAGE_COPIES: usize = 6;
 /// A compressed message up to this size is not counted. A larger one counts as fully expanded.
 const SMALL_COMPRESSED_BYTES: usize = 256;
 
+/// Each class has a budget of its own, so that idle streams never starve other calls.
 #[derive(Clone, Copy)]
 pub(super) enum Class {
-    /// Ends by itself, or keeps leases alive.
-    Essential,
-    /// Waits for events. A quarter of the budget is withheld from these, so they never starve the others.
+    /// Ends by itself.
+    Short,
+    KeepAlive,
+    /// Waits for events, or for its client to read a long response.
     Waiting,
 }
 
 impl Class {
     pub(super) fn of(method: &str) -> Self {
         match method {
-            "Watch" | "Observe" | "Lock" | "Campaign" => Class::Waiting,
-            _ => Class::Essential,
+            "Watch" | "Observe" | "Lock" | "Campaign" | "RangeStream" => Class::Waiting,
+            "LeaseKeepAlive" => Class::KeepAlive,
+            _ => Class::Short,
         }
     }
 }
 
 pub(super) struct Calls {
-    used: AtomicUsize,
+    /// By class.
+    used: [AtomicUsize; 3],
     bytes_max: usize,
 }
 
 impl Calls {
+    /// `bytes_max` is the budget of each class.
     pub(super) fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { used: AtomicUsize::new(0), bytes_max })
+        Arc::new(Self { used: Default::default(), bytes_max })
     }
 
     pub(super) fn open(self: &Arc<Self>, class: Class) -> Result<Charge, Status> {
@@ -85,26 +91,25 @@ pub(in crate::rpc) struct Charge {
 
 impl Charge {
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Status> {
-        let Calls { used, bytes_max } = &*self.calls;
-        let limit = match self.class {
-            Class::Essential => *bytes_max,
-            Class::Waiting => bytes_max / 4 * 3,
-        };
-        let add = |used: usize| used.checked_add(bytes).filter(|used| *used <= limit || bytes == 0);
+        // A refusal tells the client more than a connection that is shed later.
+        let is_reduced = matches!(self.class, Class::Waiting) && pressure::is_high();
+        let bytes_max = self.calls.bytes_max / if is_reduced { 4 } else { 1 };
+        let add = |used: usize| used.checked_add(bytes).filter(|used| *used <= bytes_max || bytes == 0);
+        let used = &self.calls.used[self.class as usize];
         match (used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add), self.class) {
             (Ok(_), _) => {
                 self.bytes += bytes;
                 Ok(())
             }
-            (Err(_), Class::Essential) => Err(status::too_many_requests()),
-            (Err(_), Class::Waiting) => Err(status::too_many_streams()),
+            (Err(_), Class::Short) => Err(status::too_many_requests()),
+            (Err(_), Class::KeepAlive | Class::Waiting) => Err(status::too_many_streams()),
         }
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.calls.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.calls.used[self.class as usize].fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -115,13 +120,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn watches_leave_space_for_other_calls() {
+    fn idle_streams_leave_space_for_other_calls() {
         let calls = Calls::new(8 * CALL_BYTES);
-        let fill = |class| std::iter::from_fn(|| calls.open(class).ok()).collect::<Vec<_>>();
-        let (watches, others) = (fill(Class::of("Watch")), fill(Class::of("LeaseKeepAlive")));
-        assert_eq!((watches.len(), others.len()), (6, 2));
-        drop(watches);
-        assert_eq!(fill(Class::of("Put")).len(), 6);
+        let fill = |method| std::iter::from_fn(|| calls.open(Class::of(method)).ok()).collect::<Vec<_>>();
+        let open = ["Watch", "LeaseKeepAlive", "Put", "Lock"].map(fill);
+        assert_eq!(open.each_ref().map(Vec::len), [8, 8, 8, 0]);
+        drop(open);
+        assert_eq!(fill("Lock").len(), 8);
     }
 
     #[tokio::test]
@@ -129,10 +134,10 @@ mod tests {
         let calls = Calls::new(1 << 20);
         let read = async |is_compressed: u8, length: u32| {
             let prefix = [&[is_compressed][..], &length.to_be_bytes()].concat();
-            calls.meter_stream(prefix.into(), Class::Essential, 2 << 20).collect().await.is_ok()
+            calls.meter_stream(prefix.into(), Class::Short, 2 << 20).collect().await.is_ok()
         };
         assert!(read(0, 100_000).await && read(1, 100).await && read(0, 3 << 20).await);
         assert!(!read(0, 200_000).await && !read(1, 1000).await);
-        assert_eq!(calls.used.load(Ordering::Relaxed), 0);
+        assert_eq!(calls.used[Class::Short as usize].load(Ordering::Relaxed), 0);
     }
 }

@@ -32,7 +32,7 @@ const CONNECTION_BYTES: u64 = 32 << 10;
 /// Estimated memory of a lease renewal in flight.
 const RENEWAL_BYTES: u64 = 512;
 
-/// Returns the memory for open calls. Watchers and connections each get as much again.
+/// Returns the size from which the budgets for calls, watchers and connections are derived.
 fn client_bytes(memory_bytes: u64) -> u64 {
     let buffers = (memory_bytes / 2).min(memory_bytes / 4 + (256 << 20));
     (buffers / 2).saturating_sub(16 << 20).max(memory_bytes / 8)
@@ -45,11 +45,11 @@ pub(crate) fn stream_window_bytes(memory_bytes: Option<u64>) -> u32 {
 
 /// Returns the size limit for what is read whole before any budget applies: headers and WebSocket messages.
 pub(crate) fn unmetered_bytes_max(memory_bytes: Option<u64>) -> u32 {
-    (memory_bytes.unwrap_or(u64::MAX) / 512).clamp(64 << 10, u32::MAX.into()) as u32
+    (memory_bytes.unwrap_or(u64::MAX) / 2048).clamp(64 << 10, u32::MAX.into()) as u32
 }
 
 pub(crate) fn connections_max(memory_bytes: Option<u64>) -> usize {
-    memory_bytes.map_or(usize::MAX, |bytes| (client_bytes(bytes) / CONNECTION_BYTES) as usize)
+    memory_bytes.map_or(usize::MAX, |bytes| (2 * client_bytes(bytes) / CONNECTION_BYTES) as usize)
 }
 
 impl Limits {
@@ -61,9 +61,10 @@ impl Limits {
         self.memory_bytes.map_or(usize::MAX, |bytes| (bytes / 32 / RENEWAL_BYTES) as usize)
     }
 
-    /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer.
+    /// A waiting JSON request has a chunk in the splitter and another in the HTTP/1 read buffer, and both may have
+    /// doubled their capacity.
     pub(super) fn json_uploads(&self) -> Option<Arc<Uploads>> {
-        let uploads = |bytes| Uploads::new(bytes, 2 * stream_window_bytes(Some(bytes)) as usize);
+        let uploads = |bytes| Uploads::new(bytes, 4 * stream_window_bytes(Some(bytes)) as usize);
         self.memory_bytes.map(uploads).map(Arc::new)
     }
 }
@@ -80,7 +81,7 @@ impl RequestMemory {
     pub(super) fn new(limits: &Limits) -> Option<Arc<Self>> {
         let bytes = limits.memory_bytes?;
         Some(Arc::new(Self {
-            calls: Calls::new(client_bytes(bytes) as usize),
+            calls: Calls::new(client_bytes(bytes) as usize / 4 * 3),
             uploads: Uploads::new(bytes, stream_window_bytes(Some(bytes)) as usize),
             elements: Elements::new(bytes, limits.txn_ops_max),
             message_bytes_max: limits.message_bytes_max(),

@@ -165,7 +165,7 @@ mod tests {
     }
 
     async fn read(uploads: &Uploads, body: &mut Body) -> Result<(Option<Bytes>, UploadPermits), Status> {
-        uploads.read(body, 2 << 20, &mut Calls::new(1 << 20).open(Class::Essential)?).await
+        uploads.read(body, 2 << 20, &mut Calls::new(1 << 20).open(Class::Short)?).await
     }
 
     #[tokio::test]

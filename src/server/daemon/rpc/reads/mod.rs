@@ -79,6 +79,8 @@ impl Reads {
     pub(super) fn new(store: Store, limits: &Limits) -> Arc<Self> {
         let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
         let scans = limits.memory_share(128 << 20).map_or(cpus, |scans| scans.clamp(1, cpus));
+        // A sort by value counts its values twice.
+        store.limit_write_responses(limits.refusing_share(8).map_or(usize::MAX, |bytes| bytes / 2 * 3));
         Arc::new(Reads {
             store,
             responses: Budget::new(limits.refusing_share(8), RESPONSE_STALL_TIMEOUT),
@@ -88,6 +90,10 @@ impl Reads {
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             hashes: Arc::new(Semaphore::new(HASHES_MAX)),
         })
+    }
+
+    pub(super) fn is_limited(&self) -> bool {
+        self.responses.is_limited()
     }
 
     /// Reserves the memory for building the response to `op`. Fails if it can never fit.

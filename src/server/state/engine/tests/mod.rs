@@ -163,3 +163,28 @@ fn no_segment_is_deleted_after_a_failed_checkpoint() {
         Member::open(&wal, &fs).unwrap().assert_matches_reference();
     }
 }
+
+#[test]
+fn a_write_whose_response_exceeds_the_limit_is_applied_without_it() {
+    use crate::apply::{Applier, Outcome, codec};
+    use crate::mvcc::DeleteOp;
+    let all = kvorum_proto::etcdserverpb::RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        ..Default::default()
+    };
+    let all = codec::range_from_proto(all).unwrap();
+    let copies = || (0..10).map(|key| Op::Put(PutOp { ignore_value: true, ..put(key, "") }));
+    let delete = Op::Delete(DeleteOp { range: all.range.clone(), prev_kv: true });
+    for success in [copies().collect(), vec![Op::Put(put(99, "")), Op::Range(all)], vec![delete]] {
+        let txn = TxnOp { success, ..TxnOp::default() };
+        let [unlimited, limited] = [usize::MAX, 10_000].map(|limit| {
+            let mut applier = Applier::new();
+            (0..10).for_each(|key| _ = apply(&mut applier, Command::Put(put(key, vec![1; 1000]))));
+            applier.state().store().limit_write_responses(limit);
+            let outcome = apply(&mut applier, Command::Txn(txn.clone())).unwrap();
+            (matches!(outcome, Outcome::ResponseTooLarge { .. }), workload::Digest::of(&applier.state()))
+        });
+        assert_eq!((unlimited.0, limited.0, unlimited.1), (false, true, limited.1));
+    }
+}
