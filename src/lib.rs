@@ -1,7 +1,7 @@
 //! Kvorum: an etcd-compatible Raft key-value server and the Kubernetes operator that manages it.
 //!
-//! This crate re-exports the workspace crates; ARCHITECTURE.md describes them. The features `server`, `operator`
-//! and `ctl` select the parts to build, and are all on by default.
+//! This crate re-exports the workspace crates; ARCHITECTURE.md describes them. The features `server`, `operator`,
+//! `ctl` and `plugin` select the parts to build, and are all on by default.
 
 pub use kvorum_client as client;
 pub use kvorum_core::{clock, dial, feature, flags, membership, reason, recovery, types};

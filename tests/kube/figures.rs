@@ -115,7 +115,7 @@ pub(crate) fn figures(stage: &Stage) -> Result<()> {
     add("Plan confirmed, until serving", serve);
     add("Plan confirmed, until three members", three);
     add("Create three members without Kubernetes", rounds(|| form_local(stage))?);
-    let _ = writeln!(table, "\nOperator memory with one cluster: {memory:.0} MiB.");
+    let _ = writeln!(table, "\nOperator memory with one three-member cluster: {memory:.0} MiB.");
     stage.bench.say(&table);
     publish("operator", &table)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum_core::feature::FeatureLevel;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -119,10 +120,18 @@ fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
     }
     let stuck = world(|world| std::mem::take(&mut world.probing));
     let revision = world(|world| world.history.revision());
-    // Raft does not relay. A member without a working path to the leader waits while that leader serves a majority.
+    // Raft does not relay. A member without a working path to the leader waits while that leader serves a majority,
+    // unless another member could serve everyone.
     let is_excused = world(|world| {
         let is_cut_from = |leader: Id| stuck.iter().all(|id| world.network.has_fault_between(*id, leader));
-        stuck.len() <= world.members().len() / 2 && world.leader().is_some_and(is_cut_from)
+        let members = world.members();
+        let reaches_all = |id: &Id| {
+            !minority.contains(id)
+                && members.iter().all(|other| !world.network.has_fault_between(*id, *other))
+        };
+        let is_at_level_2 = |id: &Id| world.machines[id].stored_level >= FeatureLevel(2);
+        let may_hand_over = members.iter().all(is_at_level_2) && members.iter().any(reaches_all);
+        !may_hand_over && stuck.len() <= members.len() / 2 && world.leader().is_some_and(is_cut_from)
     });
     if !is_excused || !cluster.run_until(recovery_limit(), |world| world.history.revision() > revision) {
         fail("liveness", format_args!("no write through {stuck:?} succeeded within {:?}", recovery_limit()));

@@ -1,4 +1,4 @@
-//! One pass: observe -> validate -> plan -> perform one step -> report. Keeps no state that
+//! One reconcile: observe, validate, plan, publish the status, perform one step. Keeps no state that
 //! safety depends on.
 //!
 //! Futures that hold Kubernetes objects are boxed, because they would overflow the stack of an unoptimized build.

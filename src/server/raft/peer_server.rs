@@ -148,6 +148,9 @@ impl ControlService {
             Request::Change(change) => Reply::Change(self.changes.serve(&change).await),
             Request::LeaderLost(lost) => self.failover.serve(lost).await,
             Request::Lease(request) => Reply::Lease(self.leases.serve(request).await),
+            Request::Reachable => {
+                Reply::Reachable(self.failover.peers.reachable(self.failover.timing.link_timeout()))
+            }
             Request::Ping => Reply::Pong(self.wall_clock.micros()),
             Request::Unknown(_) => Reply::Unsupported,
         })

@@ -5,6 +5,7 @@
 //! decide when to campaign and when to refuse a vote; openraft alone grants votes.
 
 pub(crate) mod campaign;
+pub(crate) mod connectivity;
 pub(crate) mod failover;
 pub(crate) mod heartbeat;
 pub(crate) mod transfer;

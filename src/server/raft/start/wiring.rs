@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::options::Start;
 use crate::codec;
 use crate::election::campaign::Campaigner;
+use crate::election::connectivity::ConnectivityCheck;
 use crate::election::failover::Failover;
 use crate::election::heartbeat::Heartbeats;
 use crate::election::transfer::LeaderTransfer;
@@ -582,6 +583,7 @@ impl Builder {
         };
         tasks.spawn(parts.monitor.clone().run());
         tasks.spawn(heartbeats.run());
+        tasks.spawn(ConnectivityCheck { state: parts.state.clone(), transfer: parts.transfer.clone() }.run());
         tasks.spawn(submitter.run());
         tasks.spawn(control.read_index.clone().run());
         // These two run on the callers' runtime, where waking a caller is cheap.

@@ -89,6 +89,8 @@ pub(crate) enum Request {
     /// Asks whether the receiver's link to this leader is broken too.
     LeaderLost(Leadership),
     Lease(LeaseRequest),
+    /// Asks which members the receiver can reach.
+    Reachable,
     Ping,
     /// A request of this kind, from a later release.
     Unknown(u8),
@@ -110,6 +112,7 @@ pub(crate) enum Reply {
         is_lost: bool,
         last: Option<LogId>,
     },
+    Reachable(Vec<MemberId>),
     /// The responder's wall clock, in microseconds since 1970.
     Pong(i64),
     /// The vote of the receiver of a snapshot, after it was installed.
@@ -137,6 +140,7 @@ mod kind {
     pub(crate) const CONFIRM_LEADER: u8 = 22;
     pub(crate) const UNSUPPORTED: u8 = 23;
     pub(crate) const LEASE: u8 = 24;
+    pub(crate) const REACHABLE: u8 = 25;
     pub(crate) const PROPOSE: u8 = 20;
     pub(crate) const REFUSED: u8 = 21;
     pub(crate) const SNAPSHOT_HEAD: u8 = 30;
@@ -265,6 +269,7 @@ impl Request {
             Self::Lease(request) => {
                 put_frame(to, kind::LEASE, id, |body| body.put_slice(&request.encode_to_vec()))
             }
+            Self::Reachable => put_frame(to, kind::REACHABLE, id, |_| {}),
             Self::Ping => put_frame(to, kind::PING, id, |_| {}),
             Self::Unknown(kind) => put_frame(to, *kind, id, |_| {}),
         }
@@ -287,6 +292,7 @@ impl Request {
                 Self::LeaderLost(Leadership { leader: MemberId(get_u64(body)?), term: get_u64(body)? })
             }
             kind::LEASE => Self::Lease(LeaseRequest::decode(body)?),
+            kind::REACHABLE => Self::Reachable,
             kind::PING => Self::Ping,
             other => Self::Unknown(other),
         })
@@ -318,6 +324,9 @@ impl Reply {
             Self::Lease(reply) => {
                 put_frame(to, kind::LEASE, id, |body| body.put_slice(&reply.encode_to_vec()))
             }
+            Self::Reachable(members) => put_frame(to, kind::REACHABLE, id, |body| {
+                members.iter().for_each(|member| body.put_u64_le(member.0));
+            }),
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
             Self::Snapshot(vote) => put_frame(to, kind::SNAPSHOT, id, |body| codec::put_vote(body, vote)),
             Self::Stopped => put_frame(to, kind::STOPPED, id, |_| {}),
@@ -344,6 +353,10 @@ impl Reply {
                 Self::LeaderLost { is_lost: get_u8(body)? != 0, last: codec::get_optional_position(body)? }
             }
             kind::LEASE => Self::Lease(LeaseReply::decode(body)?),
+            kind::REACHABLE => {
+                let members = (0..body.len().div_ceil(8)).map(|_| get_u64(body).map(MemberId));
+                Self::Reachable(members.collect::<io::Result<_>>()?)
+            }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),
             kind::STOPPED => Self::Stopped,

@@ -90,6 +90,15 @@ impl Peers {
         std::mem::take(&mut *self.open.lock()).values().for_each(|open| open.close.cancel());
     }
 
+    /// Returns the members that this member can dial on every kind of link, as far as it knows.
+    pub(crate) fn reachable(&self, link_timeout: std::time::Duration) -> Vec<MemberId> {
+        let peers = self.states().into_iter().filter_map(|state| self.get(state.id));
+        peers
+            .filter(|peer| peer.is_usable() && !peer.is_replication_blocked(link_timeout))
+            .map(|peer| peer.id)
+            .collect()
+    }
+
     /// Returns the state of each peer, ordered by ID.
     pub(crate) fn states(&self) -> Vec<PeerState> {
         self.open.lock().values().map(|open| open.peer.state()).collect()

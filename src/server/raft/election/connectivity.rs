@@ -1,0 +1,114 @@
+//! Moves the leadership to a voter that can serve more members than the leader.
+//!
+//! Members do not relay for each other. If one link breaks, the leader keeps its quorum, but no request through the
+//! member at the other end completes. So the leader asks each voter which members it can reach. It hands over if a
+//! voter has working links to all the members that the leader serves, and to more. The served set only grows, so the
+//! leadership does not move back.
+//!
+//! For example, A leads, and the link between A and C breaks. B reaches both, so B becomes the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::future::join_all;
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::types::MemberId;
+use kvorum_state::apply::State;
+use tokio::time::{Instant, sleep};
+
+use super::transfer::LeaderTransfer;
+use crate::log::RaftExt;
+use crate::transport::message::{Reply, Request};
+
+/// The level from which members respond to [`Request::Reachable`].
+const LEVEL: FeatureLevel = FeatureLevel(2);
+
+/// The members that each voter can reach. A voter that did not respond is missing.
+type Reports = BTreeMap<MemberId, Vec<MemberId>>;
+
+pub(crate) struct ConnectivityCheck {
+    pub state: State,
+    pub transfer: Arc<LeaderTransfer>,
+}
+
+impl ConnectivityCheck {
+    /// Runs until the member stops. It sleeps unless this member leads.
+    pub(crate) async fn run(self) {
+        let (mut status, election) = (self.transfer.status.subscribe(), self.transfer.timing.election);
+        while status.wait_for(|status| status.is_leader()).await.is_ok() {
+            sleep(2 * election).await;
+            let Some(target) = self.find_target().await else { continue };
+            // A member that has just started connects to the others one after another.
+            sleep(election).await;
+            if self.find_target().await == Some(target) {
+                tracing::warn!(to = %target, "another member can reach more members than this leader; giving up leadership");
+                if let Err(error) = self.transfer.move_to(target, Instant::now() + 2 * election).await {
+                    tracing::warn!(%error, "leadership transfer was not confirmed");
+                }
+            }
+        }
+    }
+
+    async fn find_target(&self) -> Option<MemberId> {
+        let LeaderTransfer { me, timing, raft, status, peers, .. } = &*self.transfer;
+        let voters = raft.voters();
+        if !status.get().is_leader() || voters.len() < 3 || self.state.feature_level() < LEVEL {
+            return None;
+        }
+        let ask = |voter: MemberId| async move {
+            let peer = peers.get(voter).filter(|peer| peer.control.is_up())?;
+            match peer.control.request(Request::Reachable, timing.election).await {
+                Ok(Reply::Reachable(members)) => Some((voter, members)),
+                _ => None,
+            }
+        };
+        let mut reports: Reports =
+            join_all(voters.iter().copied().map(ask)).await.into_iter().flatten().collect();
+        reports.insert(*me, peers.reachable(timing.link_timeout()));
+        choose_target(*me, &voters.into_iter().collect(), &reports)
+    }
+}
+
+/// Returns the voters that `leader` could serve, itself included. A link needs both ends to dial each other.
+fn served_by(leader: MemberId, voters: &BTreeSet<MemberId>, reports: &Reports) -> BTreeSet<MemberId> {
+    let reaches = |from, to| reports.get(&from).is_none_or(|members| members.contains(&to));
+    voters
+        .iter()
+        .copied()
+        .filter(|&voter| voter == leader || (reaches(leader, voter) && reaches(voter, leader)))
+        .collect()
+}
+
+fn choose_target(me: MemberId, voters: &BTreeSet<MemberId>, reports: &Reports) -> Option<MemberId> {
+    let served = served_by(me, voters, reports);
+    let candidates = reports.keys().map(|&voter| (voter, served_by(voter, voters, reports)));
+    let better = candidates.filter(|(_, own)| own.len() > served.len() && own.is_superset(&served));
+    better.max_by_key(|(_, own)| own.len()).map(|(voter, _)| voter)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Member 1 leads.
+    fn target(voters: u64, reports: &[(u64, &[u64])]) -> Option<u64> {
+        let reports = reports
+            .iter()
+            .map(|(id, members)| (MemberId(*id), members.iter().copied().map(MemberId).collect()));
+        choose_target(MemberId(1), &(1..=voters).map(MemberId).collect(), &reports.collect()).map(|id| id.0)
+    }
+
+    #[test]
+    fn the_leadership_moves_only_if_more_members_are_served_and_none_is_lost() {
+        assert_eq!(target(3, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[1, 2])]), None);
+        assert_eq!(target(3, &[(1, &[2]), (2, &[1])]), None, "member 3 is down");
+        assert_eq!(target(3, &[(1, &[2]), (2, &[1, 3])]), Some(2));
+        assert_eq!(
+            target(3, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[2])]),
+            Some(2),
+            "member 3 cannot dial the leader"
+        );
+        assert_eq!(target(3, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[])]), None, "member 3 can dial nobody");
+        assert_eq!(target(5, &[(1, &[2, 3]), (2, &[1, 4, 5]), (3, &[1])]), None, "member 3 would be cut off");
+    }
+}
