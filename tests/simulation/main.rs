@@ -40,10 +40,14 @@ fn main() -> ExitCode {
     let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["--child", seed] => number(seed).map(scenario::run),
         ["--seed", seed] => number(seed).and_then(replay),
+        ["--search", "0", ..] => Err("a search of 0 seconds checks nothing: give at least 1".to_owned()),
         ["--search", seconds] => {
             number(seconds).and_then(|seconds| search(seconds, rand::random::<u32>().into()))
         }
         ["--search", seconds, first] => number(seconds).and_then(|seconds| search(seconds, number(first)?)),
+        ref args if is_mistyped(args) => {
+            Err(format!("cannot use the arguments {args:?}: give none, `--seed N` or `--search SECONDS [N]`"))
+        }
         ref args if is_selected(args) => run_fixed_seeds(),
         _ => Ok(()),
     };
@@ -58,6 +62,11 @@ fn main() -> ExitCode {
 
 fn number(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("'{text}' is not a seed or a number of seconds: use a whole number"))
+}
+
+/// Returns whether the arguments are meant for the simulator. As a test filter, they would pass without a run.
+fn is_mistyped(args: &[&str]) -> bool {
+    args.iter().any(|arg| arg.starts_with("--se")) || args.first().is_some_and(|arg| number(arg).is_ok())
 }
 
 /// Returns whether the arguments of `cargo test` select a test named "simulation".

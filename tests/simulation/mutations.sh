@@ -35,7 +35,7 @@ for name in ${MUTATIONS:-$(basename -s .patch "$patches"/*.patch)}; do
   if simulate --search "$search_seconds" "$(sed -n 's/^Seed: //p' "$patch")" >"$log" 2>&1; then
     fail "$name was not found in $search_seconds s"
   fi
-  found=$(grep "^seed [0-9]* failed: $check: " "$log") || fail "$name did not fail the $check check; see $work/$name.log"
+  found=$(grep -E "^seed [0-9]* failed: ($check): " "$log") || fail "$name did not fail the $check check; see $work/$name.log"
   echo "$name: $found"
   seeds+=("$(cut -d ' ' -f 2 <<<"$found")")
   git apply --reverse "$patch"

@@ -92,8 +92,9 @@ impl Handle {
     /// error, it may or may not be applied.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
         let permit = self.parts.admission.admit(&command).await?;
-        self.parts.write_check.record_write(&self.parts.applied);
+        let applied = self.parts.applied.index();
         let response = self.parts.proposals.enqueue(command, self.parts.max_request_bytes, permit)?;
+        self.parts.write_check.record_write(applied);
         response.await.unwrap_or(Err(Error::Stopped))
     }
 

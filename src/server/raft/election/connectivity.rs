@@ -2,13 +2,14 @@
 //!
 //! Members do not relay for each other. If one link breaks, the leader keeps its quorum, but no request through the
 //! member at the other end completes. So the leader asks each voter which members it can reach. It hands over if a
-//! voter has working links to all the members that the leader serves, and to more. The served set only grows, so the
-//! leadership does not move back.
+//! voter has working links to all the members that the leader serves, and to more. A report can be missing or too
+//! hopeful, so the leadership may come back. A [`Backoff`] then makes further attempts rare.
 //!
 //! For example, A leads, and the link between A and C breaks. B reaches both, so B becomes the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use kvorum_core::feature::FeatureLevel;
@@ -35,12 +36,13 @@ impl ConnectivityCheck {
     /// Runs until the member stops. It sleeps unless this member leads.
     pub(crate) async fn run(self) {
         let (mut status, election) = (self.transfer.status.subscribe(), self.transfer.timing.election);
+        let mut backoff = Backoff::default();
         while status.wait_for(|status| status.is_leader()).await.is_ok() {
             sleep(2 * election).await;
             let Some(target) = self.find_target().await else { continue };
             // A member that has just started connects to the others one after another.
             sleep(election).await;
-            if self.find_target().await == Some(target) {
+            if self.find_target().await == Some(target) && backoff.try_attempt(Instant::now(), election) {
                 tracing::warn!(to = %target, "another member can reach more members than this leader; giving up leadership");
                 if let Err(error) = self.transfer.move_to(target, Instant::now() + 2 * election).await {
                     tracing::warn!(%error, "leadership transfer was not confirmed");
@@ -66,6 +68,26 @@ impl ConnectivityCheck {
             join_all(voters.iter().copied().map(ask)).await.into_iter().flatten().collect();
         reports.insert(*me, peers.reachable(timing.link_timeout()));
         choose_target(*me, &voters.into_iter().collect(), &reports)
+    }
+}
+
+/// Spaces one member's handovers by 4, 16, 64, 256 and then 1,024 election timeouts.
+#[derive(Default)]
+struct Backoff {
+    /// The last attempt, and the pause after it.
+    last: Option<(Instant, Duration)>,
+}
+
+impl Backoff {
+    fn try_attempt(&mut self, now: Instant, election: Duration) -> bool {
+        let pause = match self.last {
+            Some((at, pause)) if now - at < pause => return false,
+            Some((at, pause)) if now - at < pause + 64 * election => (4 * pause).min(1024 * election),
+            // The last handover has lasted.
+            _ => 4 * election,
+        };
+        self.last = Some((now, pause));
+        true
     }
 }
 
@@ -96,6 +118,17 @@ mod tests {
             .iter()
             .map(|(id, members)| (MemberId(*id), members.iter().copied().map(MemberId).collect()));
         choose_target(MemberId(1), &(1..=voters).map(MemberId).collect(), &reports.collect()).map(|id| id.0)
+    }
+
+    #[test]
+    fn handovers_that_do_not_last_become_rare() {
+        let (start, second, mut backoff) = (Instant::now(), Duration::from_secs(1), Backoff::default());
+        let mut attempt = |at: &u32| backoff.try_attempt(start + second * *at, second);
+        assert_eq!(
+            (0..2000).step_by(10).filter(&mut attempt).collect::<Vec<_>>(),
+            [0, 10, 30, 100, 360, 1390]
+        );
+        assert!(attempt(&5000) && attempt(&5010));
     }
 
     #[test]

@@ -20,8 +20,9 @@ pub(crate) struct WriteCheck {
 }
 
 impl WriteCheck {
-    pub(crate) fn record_write(&self, applied: &AppliedIndex) {
-        self.awaited.store(applied.index() + 1, Ordering::Relaxed);
+    /// `applied` is the applied index from before the write was queued.
+    pub(crate) fn record_write(&self, applied: u64) {
+        self.awaited.store(applied + 1, Ordering::Relaxed);
     }
 
     /// Returns at once unless a write or a log entry is outstanding. If none is applied within `grace`, it writes an
