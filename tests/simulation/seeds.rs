@@ -1,7 +1,7 @@
 //! The seeds that `make test` runs, and what must happen in them.
 
 /// Seeds that have found a bug, or that find a patch in `mutations/`. The first runs twice.
-pub(crate) const REGRESSIONS: &[u64] = &[231, 245, 201, 204, 207, 211, 215, 336, 1006, 136421757];
+pub(crate) const REGRESSIONS: &[u64] = &[231, 245, 201, 204, 207, 211, 215, 242, 336, 1006, 136421757];
 
 /// Seeds that add faults and rare events.
 pub(crate) const COVERAGE: &[u64] = &[270, 384, 368, 308, 381, 275, 202];
