@@ -60,6 +60,7 @@ const RULES: &[Rule] = &[
             "server/storage/",
             // These use other files, such as configuration, logs and manifests.
             "server/daemon/rpc/access/options.rs",
+            "server/daemon/rpc/memory/pressure.rs",
             "server/daemon/server/",
             "shared/tls/",
             "tools/",

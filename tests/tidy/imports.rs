@@ -11,9 +11,9 @@ const CYCLE_FILES_MAX: usize = 5;
 const LAYERS: &[&str] = &[
     "error",
     "timing",
+    "host",
     "types",
     "codec",
-    "host",
     "node",
     "pending",
     "transport",
