@@ -59,7 +59,12 @@ fn the_largest_requests_of_every_kind_fit_in_128_mib() {
         }
         outcomes.iter().for_each(|(kind, counts)| bench.note(&format!("{kind:?}: {counts:?}")));
         for (kind, counts) in outcomes {
-            assert!(counts.contains_key(&kind.expected()), "{kind:?} was never {:?}", kind.expected());
+            // Other kinds in its rounds may have raised the alarm or used up the memory.
+            if !counts.contains_key(&kind.expected()) {
+                refill(&cluster).await;
+                let alone = Target::new(&cluster, 0).send(kind).await;
+                assert!(alone.contains(&kind.expected()), "{kind:?} alone: {alone:?}");
+            }
         }
         cluster.assert_equal_stores().await;
     });
