@@ -141,7 +141,7 @@ mod tests {
             Some(2),
             "member 3 cannot dial the leader"
         );
-        assert_eq!(target(3, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[])]), None, "member 3 can dial nobody");
+        assert_eq!(target(3, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[])]), None, "member 3 dials no peer");
         assert_eq!(target(5, &[(1, &[2, 3]), (2, &[1, 4, 5]), (3, &[1])]), None, "member 3 would be cut off");
     }
 }
