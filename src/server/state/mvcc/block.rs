@@ -52,6 +52,21 @@ impl ValueRef {
     pub(super) fn range(self) -> Range<usize> {
         self.offset as usize..self.offset as usize + self.len as usize
     }
+
+    /// Continues a CRC-32C over the value without reading it.
+    ///
+    /// A CRC is linear, so the result is the value's own checksum, XOR the earlier one shifted by as many zeros. With
+    /// the CPU's CRC instruction, that is faster than `crc32c_combine`.
+    pub(super) fn append_to(self, crc: u32) -> u32 {
+        static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
+        let (mut shifted, mut left) = (!crc, self.len as usize);
+        while left > 0 {
+            let zeros = &ZEROS[..left.min(ZEROS.len())];
+            shifted = crc32c::crc32c_append(shifted, zeros);
+            left -= zeros.len();
+        }
+        !shifted ^ self.checksum
+    }
 }
 
 /// A block that is still growing.
@@ -166,6 +181,12 @@ impl Block {
             .filter(move |(offset, _)| dead.next_if(|dead| **dead as usize == *offset).is_none())
     }
 
+    /// Reads the live values, and fails if one does not match its checksum.
+    pub(super) fn verify(&self, dead: &[u32]) -> io::Result<()> {
+        let values = self.read_all()?;
+        self.live_heads(dead).try_for_each(|(_, head)| values.get(ValueRef::of(&head)).map(drop))
+    }
+
     /// Returns the live records with their values.
     pub(super) fn expand(&self, dead: &[u32]) -> io::Result<Bytes> {
         let (values, mut out) = (self.read_all()?, Vec::with_capacity(self.len()));
@@ -193,6 +214,22 @@ impl Values {
         match &self.0 {
             Source::Memory { data, start } => Ok(data.slice(range.start - start..range.end - start)),
             Source::Disk(values) => values.get(range, reference.checksum),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_continues_a_checksum_as_its_value_does() {
+        for len in [0, 1, 255, 16 << 10, 100_000] {
+            let value: Vec<u8> = (0..len).map(|index| (index % 251) as u8).collect();
+            let reference = ValueRef { offset: 0, len, checksum: crc32c::crc32c(&value) };
+            for crc in [0, 0xdead_beef, u32::MAX] {
+                assert_eq!(reference.append_to(crc), crc32c::crc32c_append(crc, &value), "{len} bytes");
+            }
         }
     }
 }

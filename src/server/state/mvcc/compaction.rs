@@ -118,8 +118,9 @@ impl Store {
             });
             return Step::Worked;
         };
-        // A failed read has been recorded as a fault, which stops the member.
-        hasher.take_if(|hasher| hasher.update(&part).is_err());
+        if let Some(hasher) = &mut hasher {
+            hasher.update(&part);
+        }
         for batch in newly_dead(&part, previous, target).chunks(DEAD_PER_SLICE) {
             self.alter(|space| bury(space, batch));
         }

@@ -5,13 +5,17 @@
 //! those count that are still their key's last at the hashed revision, unless there is no such revision at all:
 //! then etcd counts everything that is left. A key that was deleted and put again in the hashed revision itself
 //! has none: etcd looks no further than the tombstone.
+//!
+//! A compaction derives its hash from the checksums in the heads, so it reads no values. Every other hash reads and
+//! verifies them.
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
 use kvorum_core::types::Revision;
 
-use super::log::{Part, records};
+use super::block::ValueRef;
+use super::log::Part;
 use super::record::Record;
 use super::store::{Error, Store};
 
@@ -48,9 +52,8 @@ impl Hasher {
     }
 
     /// Takes in a chunk; chunks come in order.
-    pub(super) fn update(&mut self, part: &Part) -> Result<(), Error> {
-        let full = part.block.expand(&part.dead)?;
-        for ((_, _, superseded), (_, record)) in part.records().zip(records(&full)) {
+    pub(super) fn update(&mut self, part: &Part) {
+        for (_, record, superseded) in part.records() {
             let main = record.stamp.main;
             if main > self.through {
                 break;
@@ -65,8 +68,7 @@ impl Hasher {
             let is_last = superseded.is_none_or(|by| by > self.through);
             let is_living = is_last && self.counts_as_living(&record);
             let key = record.stamp.bucket_key(record.tombstone);
-            let add =
-                |crc: u32| crc32c::crc32c_append(crc32c::crc32c_append(crc, key.as_bytes()), record.body);
+            let add = |crc: u32| append_body(crc32c::crc32c_append(crc, key.as_bytes()), &record);
             if is_living {
                 self.crc_of_all = None;
             }
@@ -78,7 +80,6 @@ impl Hasher {
                 self.crc = add(self.crc);
             }
         }
-        Ok(())
     }
 
     /// For the last record of its key.
@@ -98,6 +99,15 @@ impl Hasher {
             hash_revision: self.through,
         }
     }
+}
+
+/// Continues `crc` over the body that `head` has with its value.
+fn append_body(crc: u32, head: &Record<'_>) -> u32 {
+    let value = ValueRef::of(head);
+    let mut before = Vec::new();
+    let after = head.encode_until_value(value.range().len(), &mut before);
+    let crc = value.append_to(crc32c::crc32c_append(crc, &before));
+    crc32c::crc32c_append(crc, after)
 }
 
 /// Keeps a compaction's hash for [`Store::hash_kv`].
@@ -165,7 +175,8 @@ impl Store {
             let Some(part) = space.log.part(chunk, Revision(0), hasher.through) else { return Ok(true) };
             drop(space);
             chunk = part.chunk + 1;
-            hasher.update(&part)?;
+            part.block.verify(&part.dead)?;
+            hasher.update(&part);
         }
     }
 }

@@ -74,11 +74,12 @@ fn bytes_len(len: usize) -> usize {
 }
 
 fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
-    if !bytes.is_empty() {
-        out.put_u8(tag);
-        encode_varint(bytes.len() as u64, out);
-        out.extend_from_slice(bytes);
-    }
+    put_length(out, tag, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+fn put_length(out: &mut Vec<u8>, tag: u8, len: usize) {
+    put_int(out, tag, len as i64);
 }
 
 fn put_int(out: &mut Vec<u8>, tag: u8, n: i64) {
@@ -140,6 +141,14 @@ impl<'a> Record<'a> {
         out.extend_from_slice(before);
         put_bytes(out, VALUE, value);
         out.extend_from_slice(after);
+    }
+
+    /// Encodes the body up to a value of `len` bytes. Returns the rest of the body, which follows the value.
+    pub(super) fn encode_until_value(&self, len: usize, out: &mut Vec<u8>) -> &'a [u8] {
+        let (before, after) = self.around_value().expect("the record was validated");
+        out.extend_from_slice(before);
+        put_length(out, VALUE, len);
+        after
     }
 
     /// The body's fields; None when it is not one that [`Draft::encode`] wrote.
