@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use aws_lc_rs::digest::{Context, SHA256};
 use kvorum_core::types::Revision;
 use kvorum_state::apply::Checkpoint;
+use kvorum_state::mvcc::StoredRecord;
 use prost::Message;
 
 use crate::bbolt::{Layout, Writer};
@@ -17,9 +18,13 @@ pub struct Export<'a> {
 }
 
 impl<'a> Export<'a> {
-    /// Reads the whole state once to compute the size.
+    /// Computes the size. It reads no values, so the first bytes of even a large snapshot follow soon.
     pub fn new(state: &'a Checkpoint) -> io::Result<Self> {
-        Ok(Self { state, layout: Layout::measure(&|writer| write_buckets(state, writer))? })
+        let layout = Layout::measure(&|writer| {
+            state.visit_blank_records(&mut |record| write_record(writer, record))?;
+            finish_buckets(state, writer)
+        })?;
+        Ok(Self { state, layout })
     }
 
     /// Returns the size without the checksum.
@@ -30,7 +35,10 @@ impl<'a> Export<'a> {
     /// Writes the database and then its checksum. Flushes `out` after each.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut hashing = HashingWriter { out, digest: Context::new(&SHA256) };
-        self.layout.write(&mut hashing, &|writer| write_buckets(self.state, writer))?;
+        self.layout.write(&mut hashing, &|writer| {
+            self.state.visit_records(&mut |record| write_record(writer, record))?;
+            finish_buckets(self.state, writer)
+        })?;
         hashing.flush()?;
         let checksum = hashing.digest.finish();
         out.write_all(checksum.as_ref())?;
@@ -38,10 +46,12 @@ impl<'a> Export<'a> {
     }
 }
 
-fn write_buckets(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
-    state.visit_records(&mut |record| {
-        writer.put(&schema::encode_revision(record.main, record.sub, record.is_tombstone), record.body)
-    })?;
+fn write_record(writer: &mut Writer<'_>, record: StoredRecord<'_>) -> io::Result<()> {
+    writer.put(&schema::encode_revision(record.main, record.sub, record.is_tombstone), record.body)
+}
+
+/// Ends the bucket of the records, and writes all others.
+fn finish_buckets(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
     writer.finish_bucket(bucket::KEY)?;
     // Unless lease checkpoints are enabled, etcd would renew a lease only to its stored remaining TTL.
     let leases = state.lease_ttls().map(|(id, ttl)| LeaseRow { id: id.0, ttl, remaining_ttl: 0 });

@@ -20,7 +20,7 @@ const CHILDREN_MAX: usize = if cfg!(test) { 4 } else { 118 };
 /// bbolt panics when it rebalances a branch with fewer children.
 const CHILDREN_MIN: usize = 2;
 
-/// Writes all buckets. Must write the same ones every time.
+/// Writes all buckets. The keys and the sizes of the values must be the same every time.
 type Contents<'a> = &'a dyn Fn(&mut Writer<'_>) -> io::Result<()>;
 
 /// The values that the meta pages need.

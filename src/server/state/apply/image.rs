@@ -22,6 +22,14 @@ impl Checkpoint {
         self.space.visit_records(visit)
     }
 
+    /// Visits records of the same sizes as [`Checkpoint::visit_records`] does, without reading their values.
+    pub fn visit_blank_records(
+        &self,
+        visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.space.visit_blank_records(visit)
+    }
+
     /// Returns -1 if the store was never compacted.
     pub fn compacted_revision(&self) -> Revision {
         self.space.compacted

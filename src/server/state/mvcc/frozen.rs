@@ -8,7 +8,7 @@ use kvorum_core::types::Revision;
 use kvorum_storage::compression;
 use kvorum_storage::segments::Segments;
 
-use super::block::COMPRESSED_BYTES_MIN;
+use super::block::{COMPRESSED_BYTES_MIN, ValueRef};
 use super::hash::HashKv;
 use super::log::{self, SharedChunk};
 use super::manifest::Manifest;
@@ -46,6 +46,23 @@ impl Frozen {
             {
                 visit(StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body })?;
             }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::visit_records`], but each value is as many zeros. It does not read the disk.
+    pub(crate) fn visit_blank_records(
+        &self,
+        visit: &mut dyn FnMut(StoredRecord<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut body = Vec::new();
+        for (_, head) in self.chunks.iter().flat_map(|chunk| chunk.block.live_heads(&chunk.dead)) {
+            let (Record { stamp, tombstone, .. }, len) = (head, ValueRef::of(&head).range().len());
+            body.clear();
+            let after = head.encode_until_value(len, &mut body);
+            body.resize(body.len() + len, 0);
+            body.extend_from_slice(after);
+            visit(StoredRecord { main: stamp.main, sub: stamp.sub, is_tombstone: tombstone, body: &body })?;
         }
         Ok(())
     }
