@@ -1,7 +1,18 @@
 //! The list of blocks that make up the revision log, as a checkpoint stores it in protobuf.
 
-use kvorum_storage::segments::Extent;
+use std::{io, thread};
+
+use bytes::Bytes;
+use kvorum_storage::segments::{Extent, Segments};
 use prost::Message;
+
+/// Each block takes a read that depends on the one before it, so one thread would mostly wait for the disk.
+const READERS_MAX: u64 = 16;
+/// About 250 MB of values. Below twice this, the caller's thread does the reading.
+const BLOCKS_PER_READER_MIN: u64 = if cfg!(test) { 20 } else { 2000 };
+
+/// The heads and locations of a run's blocks.
+pub(super) type Blocks = Vec<(Bytes, Extent)>;
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Manifest {
@@ -25,6 +36,40 @@ pub(super) struct Run {
 }
 
 impl Manifest {
+    /// Reads the blocks of each run.
+    pub(super) fn read_heads(&self, segments: &Segments) -> io::Result<Vec<Blocks>> {
+        let read =
+            |runs: &[Run]| runs.iter().map(|run| run.read_heads(segments)).collect::<io::Result<Vec<_>>>();
+        let total = self.runs.iter().map(|run| run.blocks).fold(0, u64::saturating_add);
+        if total < 2 * BLOCKS_PER_READER_MIN {
+            return read(&self.runs);
+        }
+        thread::scope(|scope| {
+            let start =
+                |runs| thread::Builder::new().name("load".into()).spawn_scoped(scope, move || read(runs));
+            let share = BLOCKS_PER_READER_MIN.max(total.div_ceil(READERS_MAX));
+            let readers = self.split(share).map(start).collect::<io::Result<Vec<_>>>()?;
+            let mut blocks = Vec::with_capacity(self.runs.len());
+            for reader in readers {
+                blocks.extend(reader.join().map_err(|_| io::Error::other("a segment reader panicked"))??);
+            }
+            Ok(blocks)
+        })
+    }
+
+    /// Splits the runs into groups. Each but the last has at least `blocks_min` blocks.
+    fn split(&self, blocks_min: u64) -> impl Iterator<Item = &[Run]> {
+        let mut blocks = 0_u64;
+        self.runs.split_inclusive(move |run| {
+            blocks = blocks.saturating_add(run.blocks);
+            let is_full = blocks >= blocks_min;
+            if is_full {
+                blocks = 0;
+            }
+            is_full
+        })
+    }
+
     pub(super) fn push(&mut self, previous: Option<&Extent>, extent: &Extent, dead: &[u32]) {
         let (segment, offset) = (extent.segment_id(), extent.offset());
         let is_adjacent =
@@ -41,6 +86,12 @@ impl Manifest {
 }
 
 impl Run {
+    fn read_heads(&self, segments: &Segments) -> io::Result<Blocks> {
+        let mut offset = self.offset;
+        let next = |_| segments.read_heads(self.segment, offset).inspect(|(_, extent)| offset = extent.end());
+        (0..self.blocks).map(next).collect()
+    }
+
     pub(super) fn dead_offsets(&self) -> Vec<u32> {
         let add = |offset: &mut u32, delta: &u32| {
             *offset = offset.saturating_add(*delta);

@@ -91,16 +91,14 @@ impl Rebuilt {
 
     /// Appends the blocks of a manifest without reading their values.
     pub(crate) fn add_manifest(&mut self, manifest: &Manifest, segments: &Segments) -> io::Result<()> {
-        for run in &manifest.runs {
-            let (mut offset, mut dead) = (run.offset, run.dead_offsets());
-            for _ in 0..run.blocks {
-                let (heads, extent) = segments.read_heads(run.segment, offset)?;
-                let end = extent.end();
+        for (run, blocks) in manifest.runs.iter().zip(manifest.read_heads(segments)?) {
+            let mut dead = run.dead_offsets();
+            for (heads, extent) in blocks {
+                let offset = extent.offset();
                 self.add_block(heads, extent, &std::mem::take(&mut dead)).map_err(|reason| {
                     let message = format!("segment {:016x}, block at byte {offset}: {reason}", run.segment);
                     io::Error::new(io::ErrorKind::InvalidData, message)
                 })?;
-                offset = end;
             }
         }
         Ok(())
