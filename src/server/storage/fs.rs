@@ -66,9 +66,9 @@ pub struct Disk {
     pub unsafe_no_fsync: bool,
 }
 
-/// Zeros are written in pieces of this size: the kernel caches a file in pieces as large as the writes that made
-/// them, and ext4 looks at every block of a piece at every later write into it.
-const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
+/// Zeros are written one page at a time. The kernel caches a file in folios as large as the writes that made them,
+/// and every later write dirties its whole folio.
+const ZEROS: [u8; 4 << 10] = [0; 4 << 10];
 
 struct DiskFile {
     file: fs::File,
