@@ -375,8 +375,9 @@ pub struct Replacement {
     #[serde(default = "default_replacement_enabled")]
     pub enabled: bool,
 
-    /// Seconds without contact with the leader before a member counts as failed. A member with a missing or
-    /// corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
+    /// Seconds without contact with the leader before a member counts as failed. A member gets at least 20 s per
+    /// GB of data, so that it can start. A member with a missing or corrupt volume fails immediately. Defaults to
+    /// 300. Changing it does not restart Pods.
     #[serde(default = "default_unhealthy_after_seconds")]
     #[schemars(range(min = 10, max = 86_400))]
     pub unhealthy_after_seconds: i32,

@@ -11,6 +11,8 @@ pub mod number;
 pub mod yaml;
 pub mod flags;
 pub mod membership;
+#[doc(hidden)]
+pub mod read_time;
 pub mod recovery;
 #[doc(hidden)]
 pub mod transfer;

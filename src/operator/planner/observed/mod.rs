@@ -18,10 +18,12 @@ mod volume;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jiff::SignedDuration;
 use kvorum_api::{
     Condition, ConditionReason, ConditionType, CurrentRestore, InPlacePhase, KvorumClusterSpec,
     KvorumClusterStatus,
 };
+use kvorum_core::read_time::read_time;
 use kvorum_core::recovery::{Epoch, Position};
 use kvorum_core::types::{ClusterId, MemberId, Release};
 
@@ -184,6 +186,12 @@ impl Observed {
             auth: Default::default(),
             connection_secrets: ConnectionView::default(),
         }
+    }
+
+    /// Returns how long a starting member may need to read its data, at the size that the status last reported.
+    pub(crate) fn read_time(&self) -> SignedDuration {
+        let bytes = self.status.storage.map_or(0, |storage| storage.used_bytes);
+        read_time(bytes.try_into().unwrap_or(0)).try_into().unwrap_or(SignedDuration::MAX)
     }
 
     /// Returns the longest typical round-trip time between two members, ignoring their first minute.

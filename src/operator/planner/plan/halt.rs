@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use kvorum_api::OperationKind;
 
 use super::action::{act, wait};
-use super::health::{is_untried, unhealthy_since};
+use super::health::{self, is_untried, unhealthy_since};
 use super::recover;
 use crate::feature::{members_below, minimum_release, required_level};
 use crate::names::MemberName;
@@ -18,8 +18,7 @@ use crate::reason::{Halt, Reason};
 use crate::step::{Plan, Step};
 use crate::validate::Validated;
 
-/// Timeout for a crash loop or a failing image pull. A member that is still starting gets
-/// `spec.replacement.unhealthyAfterSeconds`.
+/// Timeout for a crash loop or a failing image pull. A member that is still starting gets [`health::timeout`].
 const FAILING_FOR: SignedDuration = SignedDuration::from_secs(30);
 
 /// Replaces the reason of a waiting plan if a halted update causes the wait.
@@ -103,16 +102,16 @@ fn on_trial(validated: &Validated, observed: &Observed) -> Option<(MemberName, H
             let since = unhealthy_since(observed, name)?;
             // An outage that predates the Pod says nothing about its settings.
             let since = process.created.map_or(since, |created| since.max(created));
-            let overdue = observed.now.duration_since(since) >= startup_timeout(validated, process);
+            let overdue = observed.now.duration_since(since) >= startup_timeout(validated, observed, process);
             overdue.then(|| (name.clone(), Halt::NotBack { since, fields: fields.clone() }))
         },
     )
 }
 
-fn startup_timeout(validated: &Validated, process: &Process) -> SignedDuration {
+fn startup_timeout(validated: &Validated, observed: &Observed, process: &Process) -> SignedDuration {
     match process.down().is_some() || process.tried_again {
         true => FAILING_FOR,
-        false => SignedDuration::from_secs(validated.spec.replacement.unhealthy_after_seconds.into()),
+        false => health::timeout(validated, observed),
     }
 }
 

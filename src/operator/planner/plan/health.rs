@@ -12,6 +12,7 @@ use crate::names::MemberName;
 use crate::observed::roster::{Roster, Seat};
 use crate::observed::{Answer, Disk, DiskFault, Node, Observed, Process, ProcessState, Unborn};
 use crate::reason::WaitingOn;
+use crate::validate::Validated;
 
 /// The usual time for a Pod to be scheduled and for its PVC to bind.
 const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(10);
@@ -43,6 +44,12 @@ pub(crate) enum Health {
     Drained { node: String },
     /// Nobody has told.
     Unknown,
+}
+
+/// Returns how long a member may be out of contact. It contacts no leader before it has read its data.
+pub(super) fn timeout(validated: &Validated, observed: &Observed) -> SignedDuration {
+    SignedDuration::from_secs(validated.spec.replacement.unhealthy_after_seconds.into())
+        .max(observed.read_time())
 }
 
 /// Classifies the health of a listed member.

@@ -69,7 +69,7 @@ pub(super) fn woken(observed: &Observed, plan: Plan) -> Plan {
     let last = status.operation.as_ref().filter(|last| wakes(last.kind));
     let lately = last.and_then(|last| last.started_at.as_ref()).is_some_and(|began| {
         last.is_some_and(|last| last.kind == OperationKind::Hibernate)
-            || observed.now.duration_since(began.0) < WAKES_WITHIN
+            || observed.now.duration_since(began.0) < WAKES_WITHIN.max(observed.read_time())
     });
     let slept = status.phase == Some(Phase::Hibernated);
     let plain = matches!(

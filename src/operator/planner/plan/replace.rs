@@ -121,7 +121,7 @@ fn why_failed(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Op
         _ if !roster.foreign.is_empty() => None,
         _ if is_asked(roster, seat) && is_of_no_use(roster, seat) => Some(Why::Asked),
         Health::Unreachable { since } => {
-            let overdue = roster.observed.now >= fails_at(validated, since);
+            let overdue = roster.observed.now >= fails_at(validated, roster, since);
             let why = || format!("unreachable from the leader since {}", seconds(since));
             overdue.then(|| Why::Fault(why()))
         }
@@ -150,15 +150,15 @@ pub(super) fn return_of(validated: &Validated, roster: &Roster<'_>) -> Option<Wa
         Health::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
         _ if !replaces => None,
         Health::Unreachable { since } if roster.observed.now.duration_since(since) > RESTARTED_WITHIN => {
-            Some(WaitingOn::Return { member: seat.name.clone(), replaced_at: fails_at(validated, since) })
+            let replaced_at = fails_at(validated, roster, since);
+            Some(WaitingOn::Return { member: seat.name.clone(), replaced_at })
         }
         _ => None,
     })
 }
 
-fn fails_at(validated: &Validated, since: Timestamp) -> Timestamp {
-    let after = SignedDuration::from_secs(validated.spec.replacement.unhealthy_after_seconds.into());
-    since.saturating_add(after).unwrap_or(Timestamp::MAX)
+fn fails_at(validated: &Validated, roster: &Roster<'_>, since: Timestamp) -> Timestamp {
+    since.saturating_add(health::timeout(validated, roster.observed)).unwrap_or(Timestamp::MAX)
 }
 
 /// When the next replacement may be; `None` when it may be now. Only what has failed is counted, learners apart

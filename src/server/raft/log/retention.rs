@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use kvorum_core::read_time::read_time;
+use kvorum_state::apply::State;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::Wal;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -18,9 +20,13 @@ use crate::host::Host;
 use crate::resources::wal_pressure::WalPressure;
 use crate::timing::Timing;
 
+/// A snapshot may cross a network that is this many times slower than a disk.
+const TRANSFER_SLOWDOWN: u32 = 10;
+
 pub(crate) struct Retention {
     pub timing: Timing,
     pub raft: Raft,
+    pub state: State,
     pub wal: Wal,
     pub checkpoints: Checkpoints,
     pub pressure: Arc<WalPressure>,
@@ -63,8 +69,9 @@ impl Retention {
         loop {
             self.pressure.checkpoint_due.notified().await;
             let since = Instant::now();
+            let transfer_time = TRANSFER_SLOWDOWN * read_time(self.state.store().size_in_use_in_bytes());
             while self.pressure.has_snapshot_transfer()
-                && since.elapsed() < self.timing.install_timeout()
+                && since.elapsed() < transfer_time + self.timing.install_timeout()
                 && !self.checkpoints.is_short()
                 && !self.pressure.is_full()
             {

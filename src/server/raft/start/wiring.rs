@@ -435,6 +435,7 @@ impl Builder {
 
     fn monitor(&self, raft: &Raft) -> Monitor {
         Monitor {
+            host: self.tasks.host.clone(),
             me: self.me,
             timing: self.timing,
             raft: raft.clone(),
@@ -603,6 +604,7 @@ impl Builder {
         let retention = Arc::new(Retention {
             timing: self.timing,
             raft: parts.raft.clone(),
+            state: self.state.clone(),
             wal: self.wal.clone(),
             checkpoints: self.checkpoints.clone(),
             pressure: self.wal_pressure.clone(),

@@ -14,8 +14,11 @@ use crate::names::MemberName;
 use crate::observed::{Answer, DiskFault, DiskMark, Observed, ProcessState};
 use crate::validate::Validated;
 
-/// How long after the detection window the operator waits for members that do not respond.
-pub(super) const ANSWERS_WITHIN: SignedDuration = SignedDuration::from_secs(30);
+/// Returns how long after the detection window the operator waits for members that do not respond. A member verifies
+/// all of its data before it reports its position.
+pub(super) fn response_timeout(observed: &Observed) -> SignedDuration {
+    SignedDuration::from_secs(30).saturating_add(observed.read_time())
+}
 
 /// How a member stands.
 #[derive(Clone, Debug, PartialEq)]

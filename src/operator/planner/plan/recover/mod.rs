@@ -29,7 +29,7 @@ pub use self::record::record_guard;
 pub(crate) use self::record::{record, record_change, take_back};
 pub(super) use self::stalled::explain;
 
-use self::judge::{ANSWERS_WITHIN, Fate, Judged, Members, Window};
+use self::judge::{Fate, Judged, Members, Window, response_timeout};
 use super::action::{act, wait};
 use super::restart;
 use super::safety::quorum;
@@ -166,7 +166,7 @@ fn revive(validated: &Validated, observed: &Observed, members: &Members<'_>) -> 
 /// and there is one to go on with. Where it is left to people, nobody is stopped for that.
 fn hold(validated: &Validated, observed: &Observed, members: &Members<'_>, from: Timestamp) -> Option<Plan> {
     let by_hand = validated.spec.recovery.policy == RecoveryPolicy::Manual;
-    let late = from.saturating_add(ANSWERS_WITHIN).unwrap_or(Timestamp::MAX);
+    let late = from.saturating_add(response_timeout(observed)).unwrap_or(Timestamp::MAX);
     let is_early =
         observed.now < late || !members.survivors().iter().any(|left| left.position.can_be_source());
     let (mut coming, mut retry) = (Vec::new(), None);

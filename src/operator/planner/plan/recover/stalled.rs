@@ -1,6 +1,6 @@
 //! Tells the user what to do if a wait during quorum loss does not end by itself.
 
-use super::judge::{ANSWERS_WITHIN, Members, Window};
+use super::judge::{Members, Window, response_timeout};
 use crate::observed::Observed;
 use crate::reason::{Reason, RecoveryStage, WaitingOn};
 use crate::step::{Plan, Step};
@@ -12,7 +12,8 @@ pub(in crate::plan) fn explain(validated: &Validated, observed: &Observed, plan:
         plan.reason,
         Reason::QuorumLost { .. } | Reason::Recover { stage: RecoveryStage::Holding, .. }
     );
-    let is_overdue = observed.now.duration_since(Window::of(validated, observed).end) >= ANSWERS_WITHIN;
+    let is_overdue =
+        observed.now.duration_since(Window::of(validated, observed).end) >= response_timeout(observed);
     if plan.step != Step::Nothing || !waits_for_members || !is_overdue {
         return plan;
     }

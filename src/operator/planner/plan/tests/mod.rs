@@ -10,6 +10,7 @@ mod failures;
 mod feature_level;
 mod halt;
 mod hibernate;
+mod large;
 mod meddled;
 mod model;
 mod nodes;

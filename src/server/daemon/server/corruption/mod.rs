@@ -18,6 +18,7 @@ use judge::{Data, Question, Said, Verdict, describe, judge};
 use kvorum_client::{Agreement, Client, Compared, Names, Timeouts};
 use kvorum_core::clock::Clock;
 use kvorum_core::membership::{Alarm, AlarmKind, Member};
+use kvorum_core::read_time::read_time;
 use kvorum_core::types::{ClusterId, LogIndex, MemberId, Revision};
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::{Command, State};
@@ -27,7 +28,7 @@ use tokio::sync::Notify;
 
 pub(super) use routes::peer as peer_routes;
 
-/// The time allowed for hashing a large history.
+/// The time allowed for a hash, besides that for reading the data.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A lagging member gets two election timeouts to apply the entries in question, and at least this long.
@@ -253,7 +254,10 @@ impl Checker {
 
     fn timeouts(&self) -> Timeouts {
         let dial = self.raft.request_timeout();
-        Timeouts { dial, call: 2 * dial + HASH_TIMEOUT }
+        Timeouts {
+            dial,
+            call: 2 * dial + HASH_TIMEOUT + read_time(self.state.store().size_in_use_in_bytes()),
+        }
     }
 
     async fn theirs(&self, member: &Member, question: Question) -> Option<Data> {
