@@ -1,7 +1,8 @@
 //! Follows openraft's metrics and passes each change on: to the status, the set of peers and the waiting requests.
 //!
 //! A change of leader or membership is handled at once. Log indexes change with every message, so they are published
-//! only once per tick. The tick also times out requests.
+//! only once per tick. The tick also times out requests. A sole member and a follower that hears from its leader tick
+//! less often while their log stands still.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +11,12 @@ use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::State;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::election::heartbeat::{has_lost_quorum, is_sole_voter};
 use crate::error::Error;
+use crate::host::Host;
 use crate::lease::timers::LeaseTimers;
 use crate::log::Raft;
 use crate::log::store::CommitHint;
@@ -31,8 +33,8 @@ use crate::types::{Metrics, RaftTerm, StoredMembership, client_index};
 /// The published indexes and the commit index in the WAL are at most this old.
 const TICK_MAX: Duration = Duration::from_millis(100);
 
-/// How often an idle member without peers wakes up. This is only a safeguard against a missed notification.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// An idle member ticks with its pings, and at least this often.
+const IDLE_TICK_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Monitor {
     pub me: MemberId,
@@ -50,6 +52,7 @@ pub(crate) struct Monitor {
     pub commit_hint: CommitHint,
     pub exit: Arc<ExitSignals>,
     pub stop: CancellationToken,
+    pub host: Host,
 }
 
 /// What the monitor's task remembers between updates.
@@ -66,12 +69,12 @@ impl Monitor {
         let metrics = self.raft.metrics();
         let (mut elections, mut progress) = (self.raft.server_metrics(), self.raft.data_metrics());
         let mut observed = Observed::default();
-        let mut tick = interval(self.timing.heartbeat.min(TICK_MAX));
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = self.host.interval(self.timing.heartbeat.min(TICK_MAX));
         // A tick has run since the last wake-up from idle.
         let mut has_ticked = false;
         loop {
             let is_idle = self.update(&metrics.borrow_watched(), &mut observed) && has_ticked;
+            let idle_tick = self.host.next_tick(self.idle_period(&observed));
             tokio::select! {
                 changed = WatchReceiver::changed(&mut elections) => {
                     if changed.is_err() {
@@ -84,14 +87,19 @@ impl Monitor {
                     }
                 }
                 // The first branch handles the exit of openraft.
-                _ = timeout(IDLE_INTERVAL, WatchReceiver::changed(&mut progress)), if is_idle => has_ticked = false,
-                now = tick.tick(), if !is_idle => {
+                _ = timeout_at(idle_tick, WatchReceiver::changed(&mut progress)), if is_idle => has_ticked = false,
+                _ = tick.tick(), if !is_idle => {
                     self.commit_hint.write();
-                    self.expire_requests(now, observed.elected_at);
+                    self.expire_requests(Instant::now(), observed.elected_at);
                     has_ticked = true;
                 }
             }
         }
+    }
+
+    fn idle_period(&self, observed: &Observed) -> Duration {
+        let has_peers = observed.membership.nodes().any(|(id, _)| *id != self.me);
+        if has_peers { self.timing.ping_interval().min(IDLE_TICK_MAX) } else { IDLE_TICK_MAX }
     }
 
     /// Returns the published status with up-to-date indexes.
@@ -114,16 +122,19 @@ impl Monitor {
         let is_leader = metrics.state == ServerState::Leader;
         self.sync_gate.set_needs_followers(is_leader && !is_sole_voter(self.me, metrics));
         // The only member of a cluster sends no heartbeats and cannot lose its leader.
-        let may_idle =
+        let is_alone =
             is_leader && metrics.membership_config.membership().nodes().all(|(id, _)| *id == self.me);
-        self.raft.runtime_config().tick(!may_idle);
+        self.raft.runtime_config().tick(!is_alone);
         let status = self.status_from(metrics);
         let previous = self.status.publish(status);
         if (previous.leader, previous.term) != (status.leader, status.term) {
             observed.elected_at = status.leader.map(|_| Instant::now());
             self.on_leader_change(&status);
         }
-        may_idle
+        let is_following = !is_leader
+            && status.leader.is_some()
+            && !self.leader_contact.is_silent_for(2 * self.timing.heartbeat);
+        is_alone || (is_following && self.proposals.is_empty())
     }
 
     fn on_leader_change(&self, status: &Status) {

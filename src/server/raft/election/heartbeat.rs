@@ -9,7 +9,7 @@ use std::time::Duration;
 use kvorum_core::types::MemberId;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 use super::transfer::LeaderTransfer;
 use crate::log::Raft;
@@ -34,8 +34,7 @@ impl Heartbeats {
     pub(crate) async fn run(self) {
         let raft = &self.raft;
         let (mut elections, metrics) = (raft.server_metrics(), raft.metrics());
-        let mut tick = interval(self.timing.heartbeat);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = self.tasks.host.interval(self.timing.heartbeat);
         let (mut probe, mut stall) = (QuorumProbe::default(), StallDetector::default());
         loop {
             let leads_others = {

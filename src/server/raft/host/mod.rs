@@ -8,6 +8,7 @@
 mod net;
 mod pipe;
 mod runtime;
+mod ticks;
 
 use std::future::poll_fn;
 use std::io;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 pub(crate) use self::net::accept;
 pub use self::net::{Duplex, PeerStream};
@@ -45,17 +47,23 @@ pub trait Simulator: Send + Sync {
 pub(crate) struct Host {
     runtime: Handle,
     simulator: Option<Arc<dyn Simulator>>,
+    /// Periodic timers count from here.
+    epoch: Instant,
 }
 
 impl Host {
+    fn new(runtime: Handle, simulator: Option<Arc<dyn Simulator>>) -> Self {
+        Self { runtime, simulator, epoch: Instant::now() }
+    }
+
     /// Returns the real machine with the caller's runtime, if it has one.
     pub(crate) fn current() -> Option<Self> {
-        Some(Self { runtime: Handle::try_current().ok()?, simulator: None })
+        Some(Self::new(Handle::try_current().ok()?, None))
     }
 
     /// Returns a simulated machine with the caller's runtime.
     pub(crate) fn simulated(simulator: Arc<dyn Simulator>) -> Self {
-        Self { runtime: Handle::current(), simulator: Some(simulator) }
+        Self::new(Handle::current(), Some(simulator))
     }
 
     /// Runs `body` on a new thread. Its argument has a single-threaded runtime of its own.
@@ -64,7 +72,7 @@ impl Host {
         body: impl FnOnce(io::Result<(&Runtime, Host)>) + Send + 'static,
     ) -> io::Result<()> {
         let run = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => body(Ok((&runtime, Self { runtime: runtime.handle().clone(), simulator: None }))),
+            Ok(runtime) => body(Ok((&runtime, Self::new(runtime.handle().clone(), None)))),
             Err(error) => body(Err(error)),
         };
         std::thread::Builder::new().name(name.into()).spawn(run).map(drop)

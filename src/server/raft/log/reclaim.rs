@@ -9,7 +9,7 @@ use kvorum_state::apply::State;
 use kvorum_state::engine::{Engine, Reclaim, is_disk_full};
 use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::Raft;
 use crate::host::Host;
@@ -35,7 +35,7 @@ impl Reclaimer {
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut done, mut has_warned) = (None, false);
         loop {
-            sleep(POLL_INTERVAL).await;
+            sleep_until(self.host.next_tick(POLL_INTERVAL)).await;
             let scope = self.capacity.reclaim_scope();
             let marker = self.engine.reclaim_marker().map(|marker| (marker, scope));
             if marker.is_none() || (marker == done && !self.engine.segments().has_unused()) {

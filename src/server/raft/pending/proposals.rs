@@ -241,6 +241,10 @@ impl Proposals {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.table.lock().waiting.is_empty()
+    }
+
     /// Completes proposals that have been applied.
     pub(crate) fn complete(&self, responses: impl IntoIterator<Item = (u64, Response)>) {
         let mut table = self.table.lock();

@@ -18,7 +18,7 @@ use kvorum_storage::segments::Segments;
 use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 
 use super::engine::AsyncEngine;
 use super::flush::Flusher;
@@ -219,7 +219,7 @@ impl CapacityCheck {
             if let Err(error) = self.check().await.and(quota) {
                 tracing::warn!(%error, "failed to raise the NOSPACE alarm");
             }
-            let _ = timeout(CHECK_INTERVAL, self.capacity.due.notified()).await;
+            let _ = timeout_at(self.host.next_tick(CHECK_INTERVAL), self.capacity.due.notified()).await;
         }
     }
 

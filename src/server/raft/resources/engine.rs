@@ -12,7 +12,7 @@ use crate::host::Host;
 #[derive(Clone)]
 pub(crate) struct AsyncEngine {
     engine: Arc<Engine>,
-    host: Host,
+    pub host: Host,
 }
 
 impl AsyncEngine {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kvorum_state::engine::is_disk_full;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 
 use super::engine::AsyncEngine;
 use crate::node::exit::ExitSignals;
@@ -39,7 +39,8 @@ impl Flusher {
     /// Flushes values until the member stops, and stops it after a failed read or write.
     pub(crate) async fn run(self: Arc<Self>, exit: Arc<ExitSignals>) {
         let error = loop {
-            let is_due = timeout(POLL_INTERVAL, self.due.notified()).await.is_ok();
+            let is_due =
+                timeout_at(self.engine.host.next_tick(POLL_INTERVAL), self.due.notified()).await.is_ok();
             if self.engine.segments().fault().is_some() {
                 break self.engine.fault();
             }

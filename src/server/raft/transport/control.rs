@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use kvorum_core::clock::WallClock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::dial::{Connection, Dialer};
 use super::frame::Frame;
@@ -138,8 +138,7 @@ impl ControlTask {
         let Connection { mut reader, mut writer, .. } = connection;
         let mut in_flight = InFlight::new();
         let mut batch = Vec::with_capacity(BATCH);
-        let mut ping = interval(context.timing.ping_interval());
-        ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ping = context.dialer.host.interval(context.timing.ping_interval());
         loop {
             let result = tokio::select! {
                 frame = reader.next() => frame.and_then(|frame| in_flight.on_frame(frame, peer, context)),

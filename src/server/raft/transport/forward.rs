@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use kvorum_state::apply::State;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep};
 
 use super::dial::{Connection, Dialer};
 use super::message::{Link, PING_LEVEL, Propose, Refused, Request};
@@ -153,8 +153,7 @@ impl ForwardTask {
             self.put(&batch, &mut out);
             queued = self.batches.try_recv().ok();
         }
-        let mut ping = interval(context.timing.ping_interval());
-        ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ping = context.dialer.host.interval(context.timing.ping_interval());
         // Counted rather than timed, so that a pause of this process is not taken for silence.
         let mut unanswered_pings = 0;
         loop {
