@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::describe::{KeySpan, KeyUse};
 use super::heavy_hitters::HeavyHitters;
+use super::trace::KEYS_MAX;
 use super::{LOCAL, Trace};
 
 const ROWS_MAX: usize = 100;
@@ -89,7 +90,8 @@ impl Counts {
         if let Some((first, others)) = trace.keys().split_first() {
             traffic.writes = u64::from(is_first && first.is_write());
             self.keys.add(&first.span.unpaged(), &traffic);
-            for other in others.iter().filter(|other| is_first && other.span != first.span) {
+            for other in others.iter().take(KEYS_MAX - 1).filter(|other| is_first && other.span != first.span)
+            {
                 self.add_request(other);
             }
         }

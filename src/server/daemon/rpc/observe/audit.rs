@@ -1,7 +1,6 @@
 //! The audit log: one JSON line for each write or administrative call, written when the call ends.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -10,6 +9,7 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use kvorum_telemetry::logs::{self, Queue};
 use kvorum_telemetry::metrics::code_name;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 use tonic::Code;
@@ -24,7 +24,8 @@ pub(crate) struct AuditLog(Arc<Inner>);
 struct Inner {
     queue: Queue,
     member: String,
-    records: AtomicU64,
+    /// Locked until a record is queued, so that the numbers are in order.
+    sequence: Mutex<u64>,
 }
 
 /// It begins like a line of the server's log, so that both can go to one collector.
@@ -46,8 +47,6 @@ struct Record<'a> {
     credential: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     writes: Vec<Write>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    omitted_writes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     arguments: Option<&'a Value>,
     code: &'a str,
@@ -84,7 +83,7 @@ impl Write {
 impl AuditLog {
     pub(crate) fn open(output: &logs::Output, member: &str) -> Result<AuditLog, logs::Error> {
         let queue = Queue::open_audit(output)?;
-        Ok(AuditLog(Arc::new(Inner { queue, member: member.to_owned(), records: AtomicU64::new(0) })))
+        Ok(AuditLog(Arc::new(Inner { queue, member: member.to_owned(), sequence: Mutex::new(0) })))
     }
 
     pub(in crate::rpc) fn record_call(&self, path: &str, trace: &Trace, code: Code, took: Duration) {
@@ -99,19 +98,20 @@ impl AuditLog {
 
     fn record(&self, protocol: &'static str, method: &str, trace: &Trace, code: &str, took: Duration) {
         let (request, principal) = (trace.request.get(), trace.principal.get());
+        let mut sequence = self.0.sequence.lock();
+        *sequence += 1;
         let record = Record {
             level: "info",
             ts: logs::now(),
             msg: "audit",
             member: &self.0.member,
-            sequence: self.0.records.fetch_add(1, Ordering::Relaxed) + 1,
+            sequence: *sequence,
             protocol,
             method,
             remote: trace.origin.remote(),
             user: principal.and_then(Principal::printable_user),
             credential: principal.map(|principal| principal.credential),
             writes: trace.keys().iter().filter(|key| key.is_write()).map(Write::of).collect(),
-            omitted_writes: request.map(|request| request.keys.omitted_writes).filter(|count| *count > 0),
             arguments: request.map(|request| &request.arguments).filter(|arguments| !arguments.is_null()),
             code,
             outcome: trace.outcome.get(),

@@ -87,20 +87,27 @@ impl KeyUse {
 #[derive(Debug)]
 pub(in crate::rpc) struct Keys {
     pub(super) uses: Vec<KeyUse>,
-    pub(super) omitted_writes: usize,
     limit: usize,
+    has_all_writes: bool,
 }
 
 impl Keys {
-    pub(super) fn of(request: &impl Describe, limit: usize) -> Keys {
-        let mut keys = Keys { uses: Vec::new(), omitted_writes: 0, limit };
-        request.keys(&mut keys);
-        keys
+    pub(super) fn first(request: &impl Describe, limit: usize) -> Keys {
+        Keys { uses: Vec::new(), limit, has_all_writes: false }.fill(request)
+    }
+
+    /// Like [`Keys::first`], but the limit does not apply to writes. A client could otherwise hide one behind others.
+    pub(super) fn with_all_writes(request: &impl Describe, limit: usize) -> Keys {
+        Keys { uses: Vec::new(), limit, has_all_writes: true }.fill(request)
+    }
+
+    fn fill(mut self, request: &impl Describe) -> Keys {
+        request.keys(&mut self);
+        self
     }
 
     fn add(&mut self, operation: Operation, key: &[u8], range_end: &[u8], branch: Option<&'static str>) {
-        if self.uses.len() == self.limit {
-            self.omitted_writes += usize::from(operation != Operation::Read);
+        if self.uses.len() >= self.limit && (operation == Operation::Read || !self.has_all_writes) {
             return;
         }
         // Kubernetes' update compares, puts and gets one key.
@@ -264,6 +271,15 @@ impl Describe for pb::AlarmRequest {
     }
 }
 
+impl Describe for pb::LeaseGrantRequest {
+    fn arguments(&self) -> Value {
+        match self.id {
+            0 => json!({ "ttl": self.ttl }),
+            id => json!({ "ttl": self.ttl, "lease": lease(id) }),
+        }
+    }
+}
+
 impl Describe for pb::AuthenticateRequest {
     fn login_name(&self) -> Option<&str> {
         Some(&self.name)
@@ -307,7 +323,6 @@ impl Describe for kvorumpb::SwitchRequest {
 
 arguments! {
     pb::CompactionRequest: |it| { "revision": it.revision };
-    pb::LeaseGrantRequest: |it| { "ttl": it.ttl };
     pb::LeaseRevokeRequest: |it| { "lease": lease(it.id) };
     pb::MemberAddRequest: |it| { "peer-urls": peer_urls(&it.peer_ur_ls), "learner": it.is_learner };
     pb::MemberRemoveRequest: |it| { "member": member(it.id) };
@@ -406,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_cannot_push_writes_out_of_the_record() {
+    fn nothing_pushes_a_write_out_of_the_record() {
         let get = op(Request::RequestRange(pb::RangeRequest { key: "read".into(), ..Default::default() }));
         let nested =
             op(Request::RequestTxn(pb::TxnRequest { failure: vec![put("b")], ..Default::default() }));
@@ -415,7 +430,7 @@ mod tests {
             success: vec![get, put("a"), nested],
             failure: vec![put(&"c".repeat(9000))],
         };
-        let keys = Keys::of(&txn, 10);
+        let keys = Keys::first(&txn, 10);
         let uses = keys.uses.iter().map(|used| (used.span.key.len(), used.branch, used.is_truncated));
         let expected = [
             (1, Some("success"), false),
@@ -424,8 +439,9 @@ mod tests {
             (4, None, false),
         ];
         assert_eq!(uses.collect::<Vec<_>>(), expected);
-        let keys = Keys::of(&txn, 1);
-        assert_eq!((&*keys.uses[0].span.key, keys.omitted_writes), (&b"a"[..], 2));
+        let lengths = |keys: Keys| keys.uses.iter().map(|used| used.span.key.len()).collect::<Vec<_>>();
+        assert_eq!(lengths(Keys::first(&txn, 1)), [1]);
+        assert_eq!(lengths(Keys::with_all_writes(&txn, 1)), [1, 1, TEXT_BYTES_MAX]);
     }
 
     #[test]

@@ -11,8 +11,8 @@ use tonic::{Request, Response, Status};
 use super::describe::{Describe, KeyUse, Keys, Outcome};
 use super::{Observers, Origin, Principal, printable};
 
-/// Both branches of a transaction with the default `--max-txn-ops`.
-const KEYS_MAX: usize = 256;
+/// The keys of a call that `top` counts: both branches of a transaction with the default `--max-txn-ops`.
+pub(super) const KEYS_MAX: usize = 256;
 
 /// Its parts are set as the call proceeds, so a call that is refused early lacks the later ones.
 #[derive(Default)]
@@ -56,7 +56,9 @@ impl Trace {
     /// Copies only the first key, for the slow-request log, unless the audit log or `top` needs more.
     pub(in crate::rpc) fn describe(&self, request: &impl Describe, is_user: impl FnOnce(&str) -> bool) {
         let is_audited = self.may_be_audited && request.is_audited();
-        let keys = Keys::of(request, if is_audited || self.is_sampled { KEYS_MAX } else { 1 });
+        let limit = if self.is_sampled { KEYS_MAX } else { 1 };
+        let keys =
+            if is_audited { Keys::with_all_writes(request, limit) } else { Keys::first(request, limit) };
         let arguments = if is_audited { request.arguments() } else { Value::Null };
         let _ = self.request.set(Described { keys, arguments, is_audited });
         if let Some(name) = request.login_name() {
