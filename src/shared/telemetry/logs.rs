@@ -5,15 +5,13 @@
 
 mod queue;
 mod rotation;
+mod sink;
 
 use std::fmt;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::PathBuf;
 
 use jiff::Zoned;
-use parking_lot::Mutex;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -24,8 +22,8 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 pub(crate) use self::queue::DROPPED;
 #[doc(hidden)]
 pub use self::queue::{Queue, flush};
-use self::rotation::RotatingFile;
 pub use self::rotation::Rotation;
+use self::sink::Sink;
 
 /// The permissions of a new log file, before the umask.
 const FILE_MODE: u32 = 0o666;
@@ -157,41 +155,6 @@ where
         .with_target("openraft", consensus)
         .with_target("kvorum", options.level);
     tracing_subscriber::registry().with(Lines { format: options.format, write }.with_filter(filter))
-}
-
-enum Sink {
-    Stderr,
-    Stdout,
-    File(Mutex<File>),
-    RotatingFile(Mutex<RotatingFile>),
-}
-
-impl Sink {
-    fn open(output: &Output, mode: u32) -> Result<Sink, Error> {
-        match output {
-            Output::Stderr => Ok(Sink::Stderr),
-            Output::Stdout => Ok(Sink::Stdout),
-            Output::File(path) => {
-                let opened = OpenOptions::new().create(true).append(true).mode(mode).open(path);
-                let file = opened.map_err(|source| Error { path: path.clone(), source })?;
-                Ok(Sink::File(Mutex::new(file)))
-            }
-            Output::RotatingFile(path, rotation) => {
-                let opened = RotatingFile::open(path, *rotation);
-                let file = opened.map_err(|source| Error { path: path.clone(), source })?;
-                Ok(Sink::RotatingFile(Mutex::new(file)))
-            }
-        }
-    }
-
-    fn write(&self, line: &[u8]) -> io::Result<()> {
-        match self {
-            Sink::Stderr => io::stderr().lock().write_all(line),
-            Sink::Stdout => io::stdout().lock().write_all(line),
-            Sink::File(file) => file.lock().write_all(line),
-            Sink::RotatingFile(file) => file.lock().write_line(line),
-        }
-    }
 }
 
 struct Lines<W> {

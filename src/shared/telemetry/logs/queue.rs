@@ -12,7 +12,7 @@ use prometheus::{IntCounter, IntCounterVec, Opts};
 
 use super::{Error, Output, Sink};
 
-/// The thread holds at most as much again while it writes.
+/// One record of any size may exceed this. The thread holds at most as much again while it writes.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 /// A pipe does not interleave writes up to this size with those of other writers.
 const WRITE_BYTES: usize = 4096;
@@ -78,7 +78,7 @@ impl Queue {
     /// Queues one record, which must end in a newline. Never waits for the destination.
     pub fn push(&self, line: &[u8]) {
         let mut state = self.0.state.lock();
-        if state.lines.len() + line.len() > QUEUED_BYTES_MAX {
+        if state.lines.len() >= QUEUED_BYTES_MAX {
             self.0.dropped.inc();
             return;
         }
