@@ -10,6 +10,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use crate::common::bench::{Turn, our_story};
+use crate::common::call::answer;
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::load::put_request;
 use crate::common::member::{PATIENCE, TIMEOUTS};
@@ -131,6 +132,22 @@ fn a_member_that_does_not_respond_is_missing_even_without_a_quorum() {
             ["1 of 3 members", "MISSING m1", "MISSING m2"].iter().all(|text| screen.contains(text)),
             "{screen}"
         );
+    });
+}
+
+#[test]
+fn a_member_that_has_become_another_cluster_is_missing() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan::default()).await;
+        let stranger = &mut cluster.members[2];
+        stranger.kill();
+        stranger.wipe();
+        stranger.flags.push(format!("--initial-cluster={}={}", stranger.name, stranger.peer_url));
+        stranger.start();
+        answer(async || stranger.client().put(&put_request("/foreign/key", "v")).await).await.unwrap();
+        let (code, screen, _) = top(&cluster.members[0].client_url, "--interval=100ms").await;
+        assert_eq!(code, Some(1), "{screen}");
+        assert!(screen.contains("leads to another cluster") && !screen.contains("/foreign/"), "{screen}");
     });
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kvorum_client::{Client, Code, Consistency, Error};
 use kvorum_core::types::MemberId;
-use kvorum_proto::etcdserverpb::Member;
+use kvorum_proto::etcdserverpb::{Member, ResponseHeader};
 use kvorum_proto::kvorumpb::{ActivityRequest, ActivityResponse};
 
 use crate::fail::{Failure, describe};
@@ -21,6 +21,8 @@ pub(super) struct Sample {
 
 pub(super) struct Members {
     cluster: Client,
+    /// From the first member list. Member IDs repeat in clusters with the same peer URLs and token.
+    cluster_id: u64,
     /// How long a member may take beyond the window.
     timeout: Duration,
     list: Vec<Member>,
@@ -60,12 +62,12 @@ impl Missing {
 impl Members {
     /// Reads the member list without consensus, so that `top` also works without a leader.
     pub(super) async fn list(cluster: Client, timeout: Duration) -> Result<Members, Failure> {
-        let list = match cluster.members(Consistency::Serializable).await {
-            Ok(response) => response.members,
+        let (cluster_id, list) = match cluster.members(Consistency::Serializable).await {
+            Ok(response) => (response.header.unwrap_or_default().cluster_id, response.members),
             Err(error) if Missing::of(&error).is_denied => return Err(Missing::of(&error).into_failure()),
             Err(error) => return Err(error.into()),
         };
-        Ok(Members { cluster, timeout, list, clients: HashMap::new() })
+        Ok(Members { cluster, cluster_id, timeout, list, clients: HashMap::new() })
     }
 
     /// Samples all members at once, and refreshes the list for the next time. Fails if the user lacks the rights.
@@ -85,10 +87,16 @@ impl Members {
             };
             samples.push(Sample { id: MemberId(member.id), name: member.name.clone(), activity, client });
         }
-        if let Ok(Ok(response)) = refreshed {
+        if let Ok(Ok(response)) = refreshed
+            && self.is_own(response.header)
+        {
             self.list = response.members;
         }
         Ok(samples)
+    }
+
+    fn is_own(&self, header: Option<ResponseHeader>) -> bool {
+        header.is_some_and(|header| header.cluster_id == self.cluster_id)
     }
 
     fn update_clients(&mut self, window: Duration) {
@@ -110,6 +118,9 @@ impl Members {
         let mut missing = Missing::because("it has not published a usable client URL");
         for (url, client) in member.client_ur_ls.iter().filter_map(|url| self.clients.get_key_value(url)) {
             missing = match client.call(&request).await {
+                Ok(response) if !self.is_own(response.header) => {
+                    Missing::because(format!("{url} leads to another cluster"))
+                }
                 Ok(response) if response.header.is_some_and(|header| header.member_id == member.id) => {
                     return Ok((response, client.clone()));
                 }
