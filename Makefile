@@ -250,7 +250,8 @@ bench: build tools ## benchmark the server against etcd and update docs/benchmar
 	$(if $(BENCH_FLAGS),,@$(MAKE) --no-print-directory workloads)
 
 # As in `fleet`, only the programs need the release profile.
-workloads: build tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md
+workloads: build tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
+	tests/tools/install.sh perf
 	KVORUM_FIGURES=docs/benchmarks.md KVORUM_TEST_PROGRAMS=$(dir $(BIN))release \
 	  cargo test $(BUILD) --test workloads -- versus_etcd
 

@@ -23,6 +23,7 @@
 #   install.sh examples     clients and linters for docs/examples (needs root if pip, a JDK, Maven or jq is missing)
 #   install.sh patroni      Patroni, PostgreSQL and etcdctl (needs root if pip or PostgreSQL is missing)
 #   install.sh benchmark    etcd's benchmark tool
+#   install.sh perf         Linux's perf (needs root if it is missing)
 #   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh go           Go, if this machine's is missing or too old
 #   install.sh kvorum-0.2   the programs of Kvorum 0.2, for the upgrade tests; likewise kvorum-0.1
@@ -40,7 +41,7 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
-    benchmark | cert-manager | prometheus | go | kvorum-0.1 | kvorum-0.2) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.1 | kvorum-0.2) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -70,6 +71,7 @@ main() {
       install_parts addons registry cargo-deb
       ;;
     qemu) need_programs qemu-aarch64:qemu-user ip:iproute2 ;;
+    perf) need_programs perf:linux-perf ;;
     kubeadm) install_parts kubeadm ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
     conformance)

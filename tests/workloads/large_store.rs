@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use kvorum::client::{Client, Role};
 use kvorum::proto::etcdserverpb as pb;
+use kvorum::types::Revision;
 use tokio_util::sync::CancellationToken;
 
 use crate::cgroup::Cgroup;
@@ -19,7 +20,7 @@ use crate::usage::{disk_megabytes, memory_megabytes};
 use crate::{kvorum, pods, positive_number, program, report};
 
 const MEMORY_LIMIT: u64 = 2 << 30;
-const LIMIT: Duration = Duration::from_mins(30);
+const LIMIT: Duration = Duration::from_mins(60);
 
 #[test]
 fn one_member() {
@@ -51,6 +52,7 @@ struct Store<'a> {
     /// Dropped after the members.
     cgroups: Vec<Cgroup<'a>>,
     pods: usize,
+    backup_gigabytes: f64,
     table: String,
 }
 
@@ -59,7 +61,8 @@ impl<'a> Store<'a> {
         let pods = (gigabytes * 1e9 / 2.0 / pods::pod(0, 0).len() as f64) as usize;
         let flags = vec![format!("--quota-backend-bytes={}", ((gigabytes + 1.0) * 1.2e9) as u64)];
         let cluster = Cluster::prepare(bench, Plan { server: kvorum(), members, flags, ..Plan::default() });
-        let mut store = Store { bench, cluster, cgroups: Vec::new(), pods, table: String::new() };
+        let mut store =
+            Store { bench, cluster, cgroups: Vec::new(), pods, backup_gigabytes: 0.0, table: String::new() };
         (0..members).for_each(|member| store.limit_memory(member));
         store.cluster.start().await;
         let (clients, started) = (connect(&store.cluster.members, 6).await, Instant::now());
@@ -139,7 +142,13 @@ impl<'a> Store<'a> {
     }
 
     async fn back_up_and_compact(&mut self) {
+        self.measure("hash all data", None, async |store| {
+            let client = store.cluster.members[0].client().clone().with_call_timeout(LIMIT);
+            client.hash_kv(Revision(0)).await.unwrap();
+        })
+        .await;
         self.measure("back up to a directory", None, async |store| store.run_backup("save").await).await;
+        self.backup_gigabytes = disk_megabytes(&self.bench.folder().join("store")) / 1e3;
         self.measure("compact half of the data", None, async |store| {
             let client = store.cluster.members[0].client().clone().with_call_timeout(LIMIT);
             let before = client.status().await.unwrap();
@@ -147,6 +156,16 @@ impl<'a> Store<'a> {
             client.compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
             let after = client.status().await.unwrap().db_size_in_use;
             assert!(after < before.db_size_in_use * 3 / 4, "{after} bytes are in use after the compaction");
+        })
+        .await;
+        self.measure("reclaim its space", None, async |store| {
+            for member in &store.cluster.members {
+                until("the reclaimed space", LIMIT, async || {
+                    let status = member.status().await.unwrap();
+                    holds(status.db_size < status.db_size_in_use * 9 / 8, status.db_size)
+                })
+                .await;
+            }
         })
         .await;
     }
@@ -177,7 +196,9 @@ impl<'a> Store<'a> {
     }
 
     fn publish(&self, section: &str) {
-        report::publish(section, &self.table).unwrap();
+        let text = format!("{}\nThe backup takes {:.1} GB.\n", self.table, self.backup_gigabytes);
+        self.bench.note(&text);
+        report::publish(section, &text).unwrap();
     }
 }
 

@@ -6,8 +6,8 @@
 //! | Variable | Meaning |
 //! |---|---|
 //! | `KVORUM_TEST_PROGRAMS` | Directory with other builds of `kvorum` and `kvorumctl` |
-//! | `KVORUM_WORKLOAD_ROWS` | Some of `idle light history random kubernetes` |
-//! | `KVORUM_WORKLOAD_SCALE` | Share of a 5,000-node Kubernetes, 0.3 by default |
+//! | `KVORUM_WORKLOAD_ROWS` | Some of `idle light events history random kubernetes` |
+//! | `KVORUM_WORKLOAD_SCALE` | Share of a 5,000-node Kubernetes, 0.15 by default |
 //! | `KVORUM_STORE_GB` | Size of the one-member store, 30 by default. The three members get a third |
 //! | `KVORUM_FIGURES` | Page whose generated sections are replaced |
 
@@ -16,6 +16,7 @@ mod cgroup;
 #[path = "../common/mod.rs"]
 #[expect(dead_code, reason = "shared with the other test binaries")]
 mod common;
+mod events;
 mod kubernetes;
 mod large_store;
 mod pods;

@@ -12,6 +12,9 @@ use tokio_util::sync::CancellationToken;
 use crate::common::member::{Member, TIMEOUTS};
 use crate::pods::{self, Values};
 
+/// Puts per second.
+pub(crate) const LIGHT_RATE: f64 = 200.0;
+
 /// The latencies of requests that all succeeded, in ascending order.
 pub(crate) struct Latencies(Vec<Duration>);
 
@@ -55,11 +58,11 @@ where
         let request = request(client.clone(), number);
         running.spawn(async move {
             let started = Instant::now();
-            request.await.expect("a request under load");
-            started.elapsed()
+            request.await.map(|()| started.elapsed())
         });
     }
-    let mut latencies = running.join_all().await;
+    let latencies: Result<Vec<_>, _> = running.join_all().await.into_iter().collect();
+    let mut latencies = latencies.expect("a request under load");
     latencies.sort();
     Latencies(latencies)
 }
@@ -76,7 +79,7 @@ pub(crate) fn stop_after(duration: Duration) -> CancellationToken {
 
 /// Puts 200 values of 2 kB a second, to 1,000 keys.
 pub(crate) async fn light_load(clients: &[Client], stop: &CancellationToken) -> Latencies {
-    at_rate(clients, 200.0, stop, |client, number| {
+    at_rate(clients, LIGHT_RATE, stop, |client, number| {
         let (key, version) = (number % 1000, (number / 1000) as u64);
         let request = put(format!("/light/{key}").into(), pods::small(key, version));
         async move { client.put(&request).await.map(drop) }

@@ -10,19 +10,21 @@ use crate::common::cluster::{Cluster, Plan};
 use crate::common::tools::{Server, etcd};
 use crate::kubernetes::{self, Kubernetes};
 use crate::pods::{self, Values};
-use crate::traffic::{connect, fill, light_load, stop_after};
+use crate::traffic::{LIGHT_RATE, connect, fill, light_load, stop_after};
 use crate::usage::{Usage, disk_megabytes, memory_megabytes};
-use crate::{kvorum, positive_number, report};
+use crate::{events, kvorum, positive_number, report};
 
 /// The name, title and member count of each workload.
-const ROWS: [(&str, &str, usize); 5] = [
+const ROWS: [(&str, &str, usize); 6] = [
     ("idle", "idle", 3),
     ("light", "200 puts of 2 kB a second", 3),
+    ("events", "kernel events", 3),
     ("history", "8 versions of 10,000 Pods, one member", 1),
     ("random", "the same with incompressible values", 1),
     ("kubernetes", "Kubernetes", 3),
 ];
 const TIMED: Duration = Duration::from_secs(30);
+const COUNTED: Duration = Duration::from_secs(10);
 /// Lets deferred work end.
 const SETTLE: Duration = Duration::from_secs(5);
 
@@ -32,7 +34,7 @@ type Figures = Vec<(&'static str, f64)>;
 fn versus_etcd() {
     let names = ROWS.map(|(name, ..)| name).join(" ");
     let wanted = std::env::var("KVORUM_WORKLOAD_ROWS").unwrap_or(names.clone());
-    let scale = positive_number("KVORUM_WORKLOAD_SCALE", 0.3);
+    let scale = positive_number("KVORUM_WORKLOAD_SCALE", 0.15);
     story(Turn::Alone, Duration::from_mins(20), async |bench| {
         let mut table = format!(
             "Measured on Kvorum {} and {} CPUs. The Kubernetes load is scaled by {scale}.\n{}\n\n\
@@ -48,14 +50,10 @@ fn versus_etcd() {
             let ours = measure(bench, kvorum(), members, name, scale).await;
             let theirs = measure(bench, etcd(), members, name, scale).await;
             for ((metric, ours), (_, theirs)) in ours.into_iter().zip(theirs) {
-                let (title, ratio) = (std::mem::take(&mut title), ours / theirs);
-                writeln!(
-                    table,
-                    "| {title} | {metric} | {} | {} | **{ratio:.2}** |",
-                    round(ours),
-                    round(theirs)
-                )
-                .unwrap();
+                let ratio = if theirs > 0.0 { format!("**{:.2}**", ours / theirs) } else { "-".to_owned() };
+                let title = std::mem::take(&mut title);
+                writeln!(table, "| {title} | {metric} | {} | {} | {ratio} |", round(ours), round(theirs))
+                    .unwrap();
             }
         }
         bench.note(&table);
@@ -70,6 +68,7 @@ async fn measure(bench: &Bench, server: Server, members: usize, row: &str, scale
     let figures = match row {
         "idle" => idle(&cluster).await,
         "light" => light(&cluster).await,
+        "events" => kernel_events(&cluster).await,
         "history" => history(&cluster, pods::pod).await,
         "random" => history(&cluster, pods::encrypted).await,
         _ => kubernetes(&cluster, scale).await,
@@ -104,6 +103,23 @@ async fn light(Cluster { members, .. }: &Cluster) -> Figures {
         ("kB written per put", used.written_bytes / 1e3 / count),
         ("p50 ms", puts.millis(0.5)),
         ("p99 ms", puts.millis(0.99)),
+    ]
+}
+
+async fn kernel_events(Cluster { members, .. }: &Cluster) -> Figures {
+    let (idle, seconds) = (events::count(members, COUNTED).await, COUNTED.as_secs_f64());
+    let clients = connect(members, 30).await;
+    // The load outlasts the count, which starts a little later.
+    let stop = stop_after(COUNTED + Duration::from_secs(1));
+    let (_, busy) = tokio::join!(light_load(&clients, &stop), events::count(members, COUNTED));
+    let puts = LIGHT_RATE * seconds;
+    vec![
+        ("system calls per idle second", idle.system_calls / seconds),
+        ("hand-offs per idle second", idle.hand_offs / seconds),
+        ("syncs per idle second", idle.syncs / seconds),
+        ("system calls per put", busy.system_calls / puts),
+        ("hand-offs per put", busy.hand_offs / puts),
+        ("syncs per put", busy.syncs / puts),
     ]
 }
 
