@@ -72,8 +72,8 @@ impl Retention {
             let transfer_time = TRANSFER_SLOWDOWN * read_time(self.state.store().size_in_use_in_bytes());
             while self.pressure.has_snapshot_transfer()
                 && since.elapsed() < transfer_time + self.timing.install_timeout()
-                && !self.checkpoints.is_short()
                 && !self.pressure.is_full()
+                && self.wal_may_grow().await
             {
                 sleep(self.timing.election).await;
             }
@@ -81,5 +81,35 @@ impl Retention {
                 return;
             }
         }
+    }
+
+    async fn wal_may_grow(&self) -> bool {
+        let (wal, checkpoints) = (self.wal.clone(), self.checkpoints.clone());
+        let unwritten = self.state.store().unwritten_bytes();
+        let check = move || {
+            has_space(checkpoints.is_short(), wal.free_bytes().unwrap_or(0), wal.budget_bytes(), unwritten)
+        };
+        self.host.spawn_blocking(check).await.unwrap_or(false)
+    }
+}
+
+/// Returns whether the WAL may grow while a checkpoint waits. The free share of the volume does not decide alone: a
+/// large volume that is mostly full would then never finish a transfer, because each would need another.
+fn has_space(is_mostly_full: bool, free_bytes: u64, wal_budget: u64, unwritten_bytes: u64) -> bool {
+    !is_mostly_full || free_bytes >= 2 * wal_budget + unwritten_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_keeps_its_entries_on_a_mostly_full_volume_until_space_runs_out() {
+        const MIB: u64 = 1 << 20;
+        assert!(has_space(true, 50_000 * MIB, 512 * MIB, MIB));
+        assert!(has_space(false, 100 * MIB, 64 * MIB, MIB));
+        assert!(!has_space(true, 1000 * MIB, 512 * MIB, MIB));
+        // At feature level 0, the next checkpoint holds all values.
+        assert!(!has_space(true, 2000 * MIB, 512 * MIB, 1500 * MIB));
     }
 }
