@@ -50,7 +50,11 @@ fn versus_etcd() {
             let ours = measure(bench, kvorum(), members, name, scale).await;
             let theirs = measure(bench, etcd(), members, name, scale).await;
             for ((metric, ours), (_, theirs)) in ours.into_iter().zip(theirs) {
-                let ratio = if theirs > 0.0 { format!("**{:.2}**", ours / theirs) } else { "-".to_owned() };
+                let ratio = match ours / theirs {
+                    ratio if !ratio.is_finite() => "-".to_owned(),
+                    ratio if ratio < 0.01 => format!("**{ratio:.3}**"),
+                    ratio => format!("**{ratio:.2}**"),
+                };
                 let title = std::mem::take(&mut title);
                 writeln!(table, "| {title} | {metric} | {} | {} | {ratio} |", round(ours), round(theirs))
                     .unwrap();
