@@ -5082,7 +5082,7 @@ spec:
                     type: boolean
                   unhealthyAfterSeconds:
                     default: 300
-                    description: Seconds without contact with the leader before a member counts as failed. A member with a missing or corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
+                    description: Seconds without contact with the leader before a member counts as failed. A member gets at least 20 s per GB of data, so that it can start. A member with a missing or corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
                     format: int32
                     maximum: 86400.0
                     minimum: 10.0
