@@ -69,8 +69,8 @@ async fn assert_stops_and_stays_out(member: &mut Member, case: &str) {
 #[test]
 fn every_request_that_reads_a_corrupt_value_stops_the_member() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        for case in ["range", "stream", "prev_kv", "ignore_value", "hash", "defragment", "compact", "save"] {
-            let (mut cluster, revision) = damaged_member(bench).await;
+        for case in ["range", "stream", "prev_kv", "ignore_value", "hash", "defragment", "save"] {
+            let (mut cluster, _) = damaged_member(bench).await;
             let member = &mut cluster.members[0];
             let (client, write) = (member.client(), put_request("canary", ""));
             let succeeded = match case {
@@ -80,16 +80,25 @@ fn every_request_that_reads_a_corrupt_value_stops_the_member() {
                 "ignore_value" => client.put(&pb::PutRequest { ignore_value: true, ..write }).await.is_ok(),
                 "hash" => client.hash_kv(Default::default()).await.is_ok(),
                 "defragment" => client.defragment().await.is_ok(),
-                "compact" => etcdctl(member, &format!("compact {}", revision + 1)).status.success(),
                 _ => etcdctl(member, "snapshot save backup").status.success(),
             };
-            // A compaction reads the values after it has responded.
-            assert!(!succeeded || case == "compact", "{case}");
+            assert!(!succeeded, "{case}");
             // These trigger a checkpoint, whose failure may be what stops the member.
             let filler = put_request("filler", "");
             let _ = tokio::join!(client.put(&filler), client.put(&filler));
             assert_stops_and_stays_out(member, case).await;
         }
+    });
+}
+
+#[test]
+fn a_compaction_reads_no_value_and_hides_no_damage() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut cluster, revision) = damaged_member(bench).await;
+        let member = &mut cluster.members[0];
+        assert!(etcdctl(member, &format!("compact --physical {}", revision + 1)).status.success());
+        assert!(member.client().hash_kv(Default::default()).await.is_err());
+        assert_stops_and_stays_out(member, "hash").await;
     });
 }
 
