@@ -136,9 +136,13 @@ fn only_members_restored_from_the_same_snapshot_form_a_cluster() {
         restore("kvorumctl", &other, second, BUMP).await.unwrap();
         [&mut *first, second, third].into_iter().for_each(Member::start);
         for member in [&*first, second] {
-            // A member names the other snapshot already while it still waits for the third member.
-            let state = wait_for_reason(member, "but its peers differ").await;
-            assert!(state.reason.contains("restored from a different snapshot"), "{}", state.reason);
+            // The two peers start in any order, and either one alone can cause a report.
+            let state = until("a refusal that names the other snapshot", PATIENCE, async || {
+                let state = member.state().await?;
+                let texts = ["but its peers differ", "restored from a different snapshot"];
+                holds(texts.iter().all(|text| state.reason.contains(text)), &state).map(|()| state)
+            })
+            .await;
             assert_eq!(state.reason_code, Some(ReasonCode::SnapshotMismatch));
             assert_eq!(state.member_levels.stored, FeatureLevel(1));
         }
