@@ -166,7 +166,9 @@ fn streams_and_locks_outlast_the_switch_and_the_return() {
         step(&migrate, "mirror --clients-cut-off").await;
         assert_eq!(step(&migrate, "return --timeout=30s").await.mode, SwitchMode::Forwarding);
         let [ours, theirs] = [&client, etcd.client()].map(|client| client.hash_kv(Revision(0)));
-        assert_eq!(ours.await.unwrap().hash, theirs.await.unwrap().hash);
+        let (ours, theirs) = (ours.await.unwrap(), theirs.await.unwrap());
+        assert_eq!(theirs.compact_revision, revision, "an undisturbed return must not compact the source");
+        assert_eq!(ours.hash, theirs.hash);
         for (id, ttl) in [(1, 0), (2, 600), (3, 700)] {
             assert_eq!(etcd.client().keep_alive_once(LeaseId(id)).await.unwrap().ttl, ttl);
         }

@@ -95,7 +95,7 @@ impl Migration {
                     never = follower.measure_lag() => match never {},
                 }
             }
-            self.keep_way_back(report).await?;
+            self.keep_way_back(!is_promoted, report).await?;
             let status = final_status(&self.target).await?;
             if status.phase == MigrationPhase::Promoted
                 && status.switch.as_ref().is_none_or(|switch| switch.mode == SwitchMode::Finished)

@@ -73,8 +73,11 @@ fn at_source(error: Error) -> Break {
 
 impl Migration {
     /// Returns once the target is no longer promoted, or there is no way back.
+    ///
+    /// `has_seen_promotion` is true if this process was the follower when the target was promoted.
     pub(super) async fn keep_way_back(
         &self,
+        has_seen_promotion: bool,
         report: &watch::Sender<MigrationStatus>,
     ) -> Result<(), TransferError> {
         let import = Import::resume(&self.target, &load::status(&self.target).await?);
@@ -86,7 +89,7 @@ impl Migration {
             report,
             equal_at: None,
             send_interval: Duration::from_millis(1),
-            is_first: false,
+            is_first: has_seen_promotion,
             in_doubt: 0,
         };
         let mut divergence = None;
@@ -190,7 +193,8 @@ impl Mirror<'_> {
             self.compare(revision).await?;
         }
         self.equal_at = Some(revision);
-        if !std::mem::take(&mut self.is_first) {
+        // A source past the promoted revision was written by an earlier attempt or by another follower.
+        if !std::mem::take(&mut self.is_first) || revision != standby.revision {
             self.in_doubt = revision + IN_FLIGHT_MAX as i64;
         }
         let cluster_id = standby.header.map_or(0, |header| header.cluster_id);
