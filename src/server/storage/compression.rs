@@ -21,6 +21,11 @@ pub const PLAIN_BYTES_MAX: usize = 4 << 20;
 const LEVEL: i32 = 1;
 /// Compression must save this much, and an eighth of the value, to pay for its headers and for slower reads.
 const SAVED_BYTES_MIN: usize = 32;
+/// The number of bytes that [`looks_random`] samples.
+const SAMPLES: usize = 256;
+/// That many random bytes have 162 different values on average, with a deviation of 5. With 7 bits of entropy per byte,
+/// which would just save an eighth, they have 111.
+const RANDOM_DISTINCT_MIN: usize = 145;
 /// A context takes up to 1 MiB, so idle ones are pooled instead of being kept by each thread.
 const IDLE_CONTEXTS_MAX: usize = 4;
 
@@ -45,10 +50,19 @@ pub(crate) fn can_be_base(value: &[u8]) -> bool {
     !value.starts_with(&zstd_safe::MAGIC_DICTIONARY.to_le_bytes())
 }
 
+/// Returns whether bytes from all over `value` are as varied as encrypted or compressed data. That is much cheaper to find
+/// out than an attempt at compression. It misses only the saving on random data that repeats itself.
+fn looks_random(value: &[u8]) -> bool {
+    let mut seen = [false; 256];
+    let step = (value.len() / SAMPLES).max(1);
+    value.iter().step_by(step).take(SAMPLES).for_each(|byte| seen[usize::from(*byte)] = true);
+    seen.iter().filter(|is_seen| **is_seen).count() >= RANDOM_DISTINCT_MIN
+}
+
 /// Returns a frame that holds `value`, unless that saves too little. The frame may refer to `base`, which is empty or
 /// passes [`can_be_base`].
 pub(crate) fn compress(value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
-    if value.len() > PLAIN_BYTES_MAX {
+    if value.len() > PLAIN_BYTES_MAX || looks_random(value) {
         return None;
     }
     let frame_bytes_max = value.len().checked_sub(SAVED_BYTES_MIN.max(value.len() / 8))?;
@@ -168,6 +182,18 @@ pub(crate) mod tests {
             pack(&data, data.chunks(2000)).unwrap().len()
         };
         assert!(size(1).abs_diff(size(2)) < 50, "{} and {}", size(1), size(2));
+    }
+
+    #[test]
+    fn only_noise_is_skipped_without_an_attempt() {
+        let count = |make: fn(u64, usize) -> Vec<u8>| {
+            (0..200).filter(|seed| looks_random(&make(*seed, 1024 + 77 * *seed as usize))).count()
+        };
+        assert!(count(noise) >= 198);
+        assert_eq!(count(text), 0);
+        assert_eq!(count(|seed, len| noise(seed, len).into_iter().map(|byte| byte % 128).collect()), 0);
+        assert_eq!(count(|seed, len| [noise(seed, len), text(seed, len)].concat()), 0);
+        assert!(!looks_random(&[]));
     }
 
     #[test]

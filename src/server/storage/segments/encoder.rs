@@ -1,7 +1,7 @@
 //! Decides how each value of a block is stored: plain, compressed whole, or as a delta (see `frame`).
 //!
 //! The encoder remembers the last whole value of each key in the active segment. An incompressible value is never a
-//! base, so it costs one attempt at compression and no read.
+//! base, so it costs no read, and at most one attempt at compression.
 
 use std::collections::HashMap;
 use std::io;
