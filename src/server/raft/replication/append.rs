@@ -1,5 +1,5 @@
 //! The append link, which pipelines the leader's entries to one follower. Responses arrive in the order of the
-//! requests.
+//! requests. Most commit notices get none; see [`needs_response`].
 
 use std::io;
 use std::pin::Pin;
@@ -13,15 +13,15 @@ use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use super::commit_notice::{Cadence, HOLD};
+use super::commit_notice::{Cadence, HOLD, needs_response};
 use super::lag::{Lag, LagPolicy};
 use crate::log::sync_gate::SyncGate;
 use crate::node::leader_commit::LeaderCommit;
 use crate::timing::Timing;
 use crate::transport::dial::{Connection, Dialer};
-use crate::transport::message::{Link, Reply, Request};
+use crate::transport::message::{Link, NO_RESPONSE, Reply, Request};
 use crate::transport::peer::Peer;
-use crate::types::TypeConfig;
+use crate::types::{LogId, TypeConfig};
 
 /// The maximum number of appends in flight, each of at most about 1 MiB. A deeper pipeline would only make batches
 /// smaller, because entries that have to wait are sent together.
@@ -62,6 +62,8 @@ struct Session<'a, S> {
     /// No more responses will be returned.
     is_finished: bool,
     in_flight: usize,
+    /// The last entry that this session has sent.
+    last_entry: Option<LogId>,
     held: Option<HeldNotice>,
     hold_timer: HoldTimer,
     out: BytesMut,
@@ -97,6 +99,7 @@ impl AppendLink {
             has_all_requests: false,
             is_finished: false,
             in_flight: 0,
+            last_entry: None,
             held: None,
             hold_timer: HoldTimer { sleep: Box::pin(sleep(Duration::ZERO)), is_set: false },
             out: BytesMut::new(),
@@ -170,9 +173,11 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         request: AppendEntriesRequest<TypeConfig>,
     ) -> io::Result<()> {
         self.link.context.leader_commit.record_sent(&request.vote, request.leader_commit);
-        Request::Append(request).put(0, &mut self.out);
+        let is_awaited = needs_response(&request, self.last_entry, connection.peer_levels.supported);
+        self.last_entry = request.entries.last().map(|entry| entry.log_id).or(self.last_entry);
+        Request::Append(request).put(if is_awaited { 0 } else { NO_RESPONSE }, &mut self.out);
         connection.writer.send(&mut self.out).await?;
-        self.in_flight += 1;
+        self.in_flight += usize::from(is_awaited);
         Ok(())
     }
 

@@ -1,4 +1,5 @@
-//! Decides whether a commit notice (an append without entries) is sent at once or waits for the next entries.
+//! Decides whether a commit notice (an append without entries) is sent at once or waits for the next entries, and
+//! whether the follower responds to it.
 //!
 //! If a client sends its next put as soon as it has a response, that entry arrives a fraction of a millisecond after
 //! the commit. A notice in between would cost the leader and each follower a packet, a response and two wake-ups, for a
@@ -7,7 +8,12 @@
 
 use std::time::Duration;
 
+use kvorum_core::feature::FeatureLevel;
+use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
+
+use crate::transport::message::NO_RESPONSE_LEVEL;
+use crate::types::{LogId, TypeConfig};
 
 /// The longest delay of a notice, which a follower's watchers and serializable reads can see. A follower whose own
 /// clients are waiting gets the notice at once.
@@ -15,6 +21,20 @@ pub(crate) const HOLD: Duration = Duration::from_millis(5);
 
 /// Entries that follow a notice within this are worth waiting for.
 const SOON: Duration = Duration::from_millis(1);
+
+/// Returns whether the leader needs a response to `request`. `last_entry` is the last entry sent in the same session.
+///
+/// The response to that entry already tells whether the follower has it, so a notice that refers to it needs none. If
+/// such a notice is lost, the next append or heartbeat carries the commit index. Any other append without entries may
+/// be a probe for the end of the follower's log.
+pub(crate) fn needs_response(
+    request: &AppendEntriesRequest<TypeConfig>,
+    last_entry: Option<LogId>,
+    peer_supports: FeatureLevel,
+) -> bool {
+    let is_notice = request.entries.is_empty() && last_entry.is_some() && request.prev_log_id == last_entry;
+    !is_notice || peer_supports < NO_RESPONSE_LEVEL
+}
 
 /// Tracks whether entries have recently followed notices quickly.
 #[derive(Default)]
@@ -45,7 +65,34 @@ impl Cadence {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_core::types::MemberId;
+    use openraft::entry::RaftEntry;
+
     use super::*;
+    use crate::codec::position;
+    use crate::types::{Entry, RaftTerm, Vote};
+
+    #[test]
+    fn only_a_notice_behind_sent_entries_goes_without_a_response() {
+        let cases = [
+            ("a notice", Some(7), 0, Some(7), 2, false),
+            ("entries", Some(7), 1, Some(7), 2, true),
+            ("a probe that opens a session", Some(7), 0, None, 2, true),
+            ("a probe of an empty log", None, 0, None, 2, true),
+            ("a probe before the sent entries", Some(5), 0, Some(7), 2, true),
+            ("a notice to Kvorum 0.2", Some(7), 0, Some(7), 1, true),
+        ];
+        let at = |index| position(1, index);
+        for (case, prev, entries, last_entry, level, expected) in cases {
+            let request = AppendEntriesRequest {
+                vote: Vote::new_committed(RaftTerm(1), MemberId(1)),
+                prev_log_id: prev.map(at),
+                entries: (8..8 + entries).map(|index| Entry::new_blank(at(index))).collect(),
+                leader_commit: prev.map(at),
+            };
+            assert_eq!(needs_response(&request, last_entry.map(at), FeatureLevel(level)), expected, "{case}");
+        }
+    }
 
     fn after(start: Instant, micros: u64) -> Instant {
         start + Duration::from_micros(micros)

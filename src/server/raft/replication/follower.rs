@@ -1,12 +1,14 @@
 //! Receives appends and heartbeats. Each one from a current leader resets the election timer, and none reaches
 //! openraft once the log has diverged from that leader's.
 
+use std::future::ready;
 use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::divergence;
@@ -15,7 +17,7 @@ use crate::log::{Raft, RaftExt};
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Reply, Request};
+use crate::transport::message::{NO_RESPONSE, Reply, Request};
 use crate::types::TypeConfig;
 
 pub(crate) struct Follower {
@@ -46,17 +48,24 @@ impl Follower {
         reader: FrameReader,
         mut writer: FrameWriter,
     ) -> io::Result<()> {
-        let requests = stream::unfold((reader, Arc::clone(self)), |(mut reader, follower)| async move {
-            let request = match reader.next().await.and_then(Request::get) {
-                // openraft reads this stream in its own task, and logs an error for an append after shutdown.
-                _ if follower.stop.is_cancelled() => return None,
-                Ok(Request::Append(request)) if follower.admit(&request) => request,
-                // The connection closes after the outstanding responses have been sent.
-                Ok(_) | Err(_) => return None,
-            };
-            Some((request, (reader, follower)))
-        });
-        let mut responses = Box::pin(self.raft.stream_append(requests).fuse());
+        // Carries each request's frame ID to its response.
+        let (ids, mut next_id) = mpsc::unbounded_channel();
+        let requests =
+            stream::unfold((reader, ids, Arc::clone(self)), |(mut reader, ids, follower)| async move {
+                let frame = reader.next().await.ok()?;
+                ids.send(frame.id).ok()?;
+                let request = match Request::get(frame) {
+                    // openraft reads this stream in its own task, and logs an error for an append after shutdown.
+                    _ if follower.stop.is_cancelled() => return None,
+                    Ok(Request::Append(request)) if follower.admit(&request) => request,
+                    // The connection closes after the outstanding responses have been sent.
+                    Ok(_) | Err(_) => return None,
+                };
+                Some((request, (reader, ids, follower)))
+            });
+        let responses = self.raft.stream_append(requests);
+        let awaited = responses.filter(move |_| ready(next_id.try_recv() != Ok(NO_RESPONSE)));
+        let mut responses = Box::pin(awaited.fuse());
         let mut out = BytesMut::new();
         while let Some(response) = responses.next().await {
             self.put_response(response.map_err(io::Error::other)?, &mut out).await?;

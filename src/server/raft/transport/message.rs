@@ -1,7 +1,7 @@
 //! The messages of the peer protocol and their encoding. Released members must still understand them.
 //!
 //! On the control link, the frame ID matches a response to its request. On the append link, responses keep the order of
-//! the requests.
+//! the requests, and a request with the ID [`NO_RESPONSE`] gets none.
 
 use std::io;
 
@@ -26,6 +26,12 @@ pub const PREFACE: &[u8] = b"KVORUM1\n";
 
 /// The level from which the forward and snapshot links carry pings.
 pub(crate) const PING_LEVEL: FeatureLevel = FeatureLevel(2);
+
+/// The frame ID of a commit notice that the follower must not respond to.
+pub(crate) const NO_RESPONSE: u64 = 1;
+
+/// A peer that supports this level knows [`NO_RESPONSE`].
+pub(crate) const NO_RESPONSE_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
