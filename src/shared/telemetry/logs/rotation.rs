@@ -14,6 +14,8 @@ use flate2::{Compression, write::GzEncoder};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use serde_json::{Map, Value};
 
+use super::sink::reopen_if_moved;
+
 const TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 
 /// When a log file is rotated, and which backups are kept.
@@ -90,6 +92,7 @@ impl RotatingFile {
     }
 
     pub(super) fn write_line(&mut self, line: &[u8]) -> io::Result<()> {
+        reopen_if_moved(&mut self.file, &self.path, append_to)?;
         let size = self.file.metadata()?.len();
         if size > 0 && size + line.len() as u64 > self.rotation.max_bytes {
             // If rotation fails, the line goes to the full file and the next line retries.
