@@ -77,12 +77,17 @@ fn client_sockets_have_tcp_keepalive() {
         member.start();
         member.ready().await;
         let stream = TcpStream::connect(authority(&member.client_url)).await.unwrap();
-        let ports =
-            [stream.peer_addr(), stream.local_addr()].map(|end| format!(":{:04X}", end.unwrap().port()));
+        // Other tests use the same ports on other loopback addresses.
+        let ends = [stream.peer_addr(), stream.local_addr()].map(|end| match end.unwrap() {
+            std::net::SocketAddr::V4(end) => {
+                format!("{:08X}:{:04X}", u32::from_ne_bytes(end.ip().octets()), end.port())
+            }
+            std::net::SocketAddr::V6(end) => panic!("{end} is not an IPv4 address"),
+        });
         until("a keepalive timer of at most 30 s", PATIENCE, async || {
             let table = fs::read_to_string("/proc/net/tcp").unwrap();
             let mut rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-            let row = rows.find(|row| row[1].ends_with(&ports[0]) && row[2].ends_with(&ports[1]));
+            let row = rows.find(|row| row[1..3] == ends);
             let centiseconds =
                 row.as_ref().and_then(|row| u32::from_str_radix(row[5].strip_prefix("02:")?, 16).ok());
             holds(centiseconds.is_some_and(|left| left <= 3000), row)
