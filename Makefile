@@ -65,9 +65,10 @@ demo: ## run the operator and a three-member cluster on this machine
 	$(PROGRAMS)
 	$(BIN)/kvorum-operator local -f manifests/samples/three-members.yaml --server-binary $(BIN)/kvorum
 
+# The integration tests mostly wait for real clusters, so a small machine runs more of them than it has cores.
 test: tools ## run the unit and integration tests
 	tests/tools/install.sh helm
-	cargo test $(BUILD)
+	RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$$(($$(nproc) > 4 ? $$(nproc) : 4))} cargo test $(BUILD)
 
 test-long: ## run the long tests, or one part with PART=name (kube-* and subchart need root)
 	$(if $(UNKNOWN_PARTS),$(error unknown PART '$(UNKNOWN_PARTS)': use one of $(LONG_PARTS)))

@@ -11,8 +11,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::process::read_log;
 use super::tools::{self, Server};
 
-/// Members cost processor time: with more than this many clusters at once, timings say nothing.
-const AT_ONCE: u32 = 2;
+/// How many tests with real processes run at once. Most of them wait more than they compute.
+const AT_ONCE: u32 = 4;
 static TURNS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
 
 /// How much longer a story may take on a machine that others keep busy, too, than on one of its own.
@@ -24,7 +24,7 @@ const LINES_SHOWN: usize = 25;
 /// Beside what else a story may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// Beside one other.
+    /// Beside other shared ones.
     Shared,
     /// Alone: it measures time.
     Alone,
