@@ -222,3 +222,19 @@ pub(crate) fn lifecycle(bench: &'static Bench) -> Result<()> {
     bench.kubectl(&["delete", "secret", "auth-given"])?;
     cluster.delete()
 }
+
+/// Follows docs/audit-log.md. The first write after `Ready` must be recorded.
+pub(crate) fn audit_log(bench: &'static Bench) -> Result<()> {
+    let cluster = Cluster::create(bench, "audited", "{replicas: 1, auditLog: true}")?;
+    cluster.wait_ready(1)?;
+    cluster.etcdctl(&["put", "key", "confidential"])?;
+    bench.wait("the Pod's log has the record", STEP, || {
+        let log = bench.kubectl(&["logs", "audited-0"])?;
+        ensure!(!log.contains("confidential"), "the log has a value");
+        let mut records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let put = json!([{"op": "put", "key": "key"}]);
+        Ok(records
+            .any(|record| record["msg"] == "audit" && record["writes"] == put && record["code"] == "OK"))
+    })?;
+    cluster.delete()
+}

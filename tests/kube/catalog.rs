@@ -83,6 +83,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("ci", "production", crate::production::sample),
     ("ci", "plugin", crate::plugin::commands),
     ("ci", "alert-rules", crate::monitoring::rules),
+    ("ci", "audit-log", crate::auth::audit_log),
     ("platform", "monitoring", crate::monitoring::scrape),
     ("security", "auth", crate::auth::lifecycle),
     ("backups", "restore-lost-namespace", crate::restores::lost_namespace),

@@ -78,6 +78,7 @@ pub(crate) fn commands(bench: &'static Bench) -> Result<()> {
     db.wait_ready(3)?;
     plugin.prints(&format!("ctl ops -- put key {CONFIDENTIAL}"), "OK")?;
     inspect(plugin)?;
+    top(plugin)?;
     back_up_and_restore(plugin)?;
     report(plugin)?;
     change_members(plugin)?;
@@ -99,6 +100,14 @@ fn inspect(plugin: &Plugin) -> Result<()> {
     plugin.prints("logs ops", "ops-2 INFO")?;
     let completed = plugin.kubectl(&format!("__complete kvorum -n {NAMESPACE} replace ops o"))?;
     ensure!(completed.starts_with("ops-0\nops-1\nops-2\n"), "{completed}");
+    Ok(())
+}
+
+fn top(plugin: &Plugin) -> Result<()> {
+    let report = plugin.json("top ops --once --interval=200ms --depth=0")?;
+    let members = report["members"].as_array().map(Vec::len);
+    ensure!(report["complete"] == true && members == Some(3), "{report}");
+    ensure!(report["storage"]["prefixes"][0]["prefix"] == "key", "{report}");
     Ok(())
 }
 

@@ -112,6 +112,24 @@ fn every_rpc_that_is_not_a_read_is_audited_when_it_is_refused() {
 }
 
 #[test]
+fn concurrent_calls_are_numbered_in_the_order_of_their_lines() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let flags = [FLAG, "--unsafe-no-fsync", "--kvorum-api-threads=4"];
+        let mut member = Cluster::form(bench, plan(1, &flags)).await.members.remove(0);
+        let caller = Caller::anonymous(&member.client_url);
+        let writers = (0..50).map(async |_| {
+            for _ in 0..20 {
+                caller.put("key").await.unwrap();
+            }
+        });
+        futures::future::join_all(writers).await;
+        let records = records(&audit_log(&mut member).await);
+        let numbers: Vec<_> = records.iter().map(|record| record["sequence"].as_u64().unwrap()).collect();
+        assert_eq!(numbers, (1..=1000).collect::<Vec<_>>());
+    });
+}
+
+#[test]
 fn a_slow_request_is_logged_with_its_client_user_and_range() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let (member, callers) = start_with_auth(bench, &["--warning-unary-request-duration=1ns"]).await;
