@@ -42,6 +42,12 @@ struct History {
     renewals: usize,
 }
 
+impl History {
+    fn locks(&self) -> usize {
+        self.leases.values().filter(|lease| lease.hold.is_some()).count()
+    }
+}
+
 #[derive(Clone)]
 struct Recorder {
     started: Instant,
@@ -117,6 +123,13 @@ impl LeaseWorkload {
 
     /// Stops the clients, waits for all leases to expire and checks the history. The cluster must be healthy.
     pub(crate) async fn verify(mut self, mut testbed: Testbed<'_>) {
+        // An abandoned key can block the lock through all faults, because each election restarts its TTL.
+        let wanted = self.recorder.history().locks() + 2;
+        until("two more holders of the lock", 2 * EXPIRY_TIMEOUT, async || {
+            let locks = self.recorder.history().locks();
+            holds(locks >= wanted, locks)
+        })
+        .await;
         assert!(self.clients.try_join_next().is_none(), "a client panicked");
         self.clients.shutdown().await;
         for member in &testbed.cluster.members {
@@ -145,7 +158,7 @@ impl LeaseWorkload {
 
         let history = self.recorder.history();
         let expired = history.leases.values().filter(|lease| lease.seen_expired.is_some()).count();
-        let locks = history.leases.values().filter(|lease| lease.hold.is_some()).count();
+        let locks = history.locks();
         let summary = format!("{expired} expired leases, {} keep-alives and {locks} locks", history.renewals);
         assert!(expired.min(locks).min(history.renewals) > 1, "too little to verify: {summary}");
         testbed.bench.note(&format!("verified {summary}"));
