@@ -242,6 +242,8 @@ async fn learners(pair: &mut Pair) -> anyhow::Result<()> {
     let ids = pair.identify(url, "LEARNER").await?;
     same!(pair, 0, "list with a learner", cluster.member_list(pb::MemberListRequest { linearizable: true }));
     same!(pair, 0, "a second learner", cluster.member_add(add(&["http://127.0.0.1:2"], true)));
+    // etcd derives a new member's ID from its URLs and the current second, and reports a duplicate ID first.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     same!(pair, 0, "the same URL again", cluster.member_add(add(&[url], false)));
     same!(pair, 0, "promote nobody", cluster.member_promote(pb::MemberPromoteRequest { id: 77 }));
     same!(pair, 0, "remove nobody", cluster.member_remove(pb::MemberRemoveRequest { id: 77 }));
