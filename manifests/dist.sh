@@ -55,7 +55,7 @@ write_etcd_archive() {
   cp "$programs/kvorumctl" "$directory/etcdctl"
   cp "$programs/kvorumctl" "$directory/etcdutl"
   install -m 644 "$root/LICENSE" "$directory"
-  install -m 644 "$root/docs/install-on-hosts.md" "$directory/README.md"
+  install -m 644 "$root/docs/hosts/install-on-hosts.md" "$directory/README.md"
   pack "$work/output/$name.tar.gz" --directory "$work" "$name"
 }
 
@@ -65,7 +65,7 @@ write_packages() (
   mkdir -p "$work/package-$machine/debian"
   cd "$work/package-$machine" || exit
   cp "$programs"/{kvorum,kvorumctl} "$root"/manifests/packages/* "$root"/{LICENSE,rust-toolchain.toml} .
-  cp "$root/docs/install-on-hosts.md" .
+  cp "$root/docs/hosts/install-on-hosts.md" .
   cp after-install.sh debian/postinst
   cp before-remove.sh debian/prerm
   touch lib.rs

@@ -93,7 +93,7 @@ metrics:
 
 # The rest has no counterpart in Bitnami's chart.
 
-# Further fields of the KvorumCluster's spec. See docs/api-reference.md.
+# Further fields of the KvorumCluster's spec. See docs/reference/api-reference.md.
 kvorum: {}
 
 # Values that the parent chart keeps here for its own templates. The defaults cover APISIX, Milvus and Mayastor.
@@ -125,7 +125,7 @@ crds:
   # Needs permission to read and change both kinds.
   upgrade: true
 
-# Moves the data of a release that used Bitnami's chart. See docs/move-from-bitnami.md.
+# Moves the data of a release that used Bitnami's chart. See docs/move/move-from-bitnami.md.
 migration:
   # Copy and follow the old etcd. Leave it on afterwards.
   enabled: false

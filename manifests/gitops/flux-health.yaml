@@ -1,4 +1,4 @@
-# Health checks for Flux, to add to the Kustomization that applies Kvorum's resources. See docs/gitops.md.
+# Health checks for Flux, to add to the Kustomization that applies Kvorum's resources. See docs/operator/gitops.md.
 # Flux first waits for status.observedGeneration, and then tries `failed` before `current`.
 spec:
   wait: true

@@ -1,4 +1,4 @@
-//! docs/walk-through.md, typed as it stands there.
+//! docs/start/walk-through.md, typed as it stands there.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -28,7 +28,7 @@ const ON_KUBERNETES: &str = "On Kubernetes";
 #[test]
 fn every_command_of_the_walk_through_does_what_the_page_says() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut blocks = page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/walk-through.md"));
+        let mut blocks = page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/start/walk-through.md"));
         blocks.retain(|block| block.chapter != ON_KUBERNETES);
         let net = Net::claim();
         for block in &mut blocks {
@@ -43,7 +43,7 @@ fn every_command_of_the_walk_through_does_what_the_page_says() {
         let wrote = read_log(&shell.output);
         let place = wrote.lines().rfind(|line| line.starts_with("@@")).unwrap_or("the first block");
         assert!(ended.is_ok(), "{place}: {ended:?}");
-        page::compare(&blocks, &wrote).unwrap_or_else(|wrong| panic!("docs/walk-through.md: {wrong}"));
+        page::compare(&blocks, &wrote).unwrap_or_else(|wrong| panic!("docs/start/walk-through.md: {wrong}"));
     });
 }
 

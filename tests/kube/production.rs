@@ -1,4 +1,4 @@
-//! Follows docs/production.md with the production sample.
+//! Follows docs/operator/production.md with the production sample.
 
 use std::fs;
 

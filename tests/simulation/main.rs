@@ -1,4 +1,4 @@
-//! Runs real Raft members on a simulated network, disk and clock (docs/simulation.md).
+//! Runs real Raft members on a simulated network, disk and clock (docs/develop/simulation.md).
 //!
 //! ```text
 //! (no arguments)         the fixed seeds

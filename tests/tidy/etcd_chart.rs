@@ -62,7 +62,7 @@ fn the_default_is_repeatable_and_has_the_names_that_parents_expect() {
 
 #[test]
 fn the_documented_overrides_fit_the_known_parents() {
-    let page = fs::read_to_string(root().join("docs/subchart.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/move/subchart.md")).unwrap();
     for (parent, refused, field, expected) in [
         (
             "APISIX",

@@ -34,7 +34,7 @@ fn every_exploration_part_is_run() {
 /// Without this, a change to the mutated lines would break `make test-long` unnoticed.
 #[test]
 fn every_simulation_mutation_applies_and_is_documented() {
-    let page = read("docs/simulation.md");
+    let page = read("docs/develop/simulation.md");
     for entry in std::fs::read_dir(root().join("tests/simulation/mutations")).expect("the directory exists") {
         let path = entry.expect("the directory is readable").path();
         let mut git = std::process::Command::new("git");
@@ -42,6 +42,6 @@ fn every_simulation_mutation_applies_and_is_documented() {
             git.args(["apply", "--check"]).arg(&path).current_dir(root()).status().expect("git runs");
         assert!(status.success(), "{} no longer applies; update it to the current code", path.display());
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
-        assert!(page.contains(&format!("| `{name}` |")), "docs/simulation.md has no row for {name}");
+        assert!(page.contains(&format!("| `{name}` |")), "docs/develop/simulation.md has no row for {name}");
     }
 }

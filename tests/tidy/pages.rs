@@ -17,7 +17,10 @@ fn pages_in(directory: &str) -> Vec<PathBuf> {
 }
 
 fn all_pages() -> Vec<PathBuf> {
-    ["", "docs", "docs/operations", "docs/decisions", "tests/kube"].into_iter().flat_map(pages_in).collect()
+    let entries = fs::read_dir(root().join("docs")).expect("the directory exists").flatten();
+    let sections = entries.filter(|entry| entry.path().is_dir());
+    let sections = sections.flat_map(|entry| pages_in(&format!("docs/{}", entry.file_name().display())));
+    ["", "docs", "tests/kube"].into_iter().flat_map(pages_in).chain(sections).collect()
 }
 
 /// Returns the text outside fenced code blocks.

@@ -1,6 +1,6 @@
 //! The `kvorum.dev` API types, with their schema and validation rules.
 //!
-//! Doc comments on fields become the CRD descriptions and docs/api-reference.md. A spec field states its
+//! Doc comments on fields become the CRD descriptions and docs/reference/api-reference.md. A spec field states its
 //! purpose, unit and default, and whether changing it triggers a rolling update.
 
 #[doc(hidden)]

@@ -69,7 +69,7 @@ impl PendingDigest {
     }
 }
 
-/// Manifests store the result, so this encoding must not change. docs/backup-format.md describes it.
+/// Manifests store the result, so this encoding must not change. docs/reference/backup-format.md describes it.
 struct Hasher {
     context: Context,
     keys: u64,

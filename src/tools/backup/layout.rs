@@ -1,4 +1,4 @@
-//! The names and JSON documents in a store. docs/backup-format.md describes them.
+//! The names and JSON documents in a store. docs/reference/backup-format.md describes them.
 //!
 //! ```text
 //! backups/NAME/OWNER-RANDOM.db.zst     a snapshot; each attempt has its own object

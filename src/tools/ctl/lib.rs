@@ -1,7 +1,7 @@
 //! `kvorumctl`: the commands of etcdctl, the snapshot commands of etcdutl, and Kvorum's own tools.
 //!
 //! Scripts depend on standard output, exit codes and the last line of standard error, so these match etcdctl 3.7.
-//! docs/kvorumctl.md lists the exceptions.
+//! docs/reference/kvorumctl.md lists the exceptions.
 
 mod alarm;
 mod auth;

@@ -20,7 +20,7 @@ use crate::local_member::OWNER_FILE;
 use crate::restore::{RestoredMember, write_member};
 
 const HOW_TO_MIGRATE: &str = "No file was changed. Start etcd on this directory and stop it with SIGTERM. Or run \
-     etcdctl snapshot save, and restore that file with kvorumctl snapshot restore (docs/convert-from-etcd.md)";
+     etcdctl snapshot save, and restore that file with kvorumctl snapshot restore (docs/move/convert-from-etcd.md)";
 
 /// A data directory that this process has locked.
 pub enum Opened {

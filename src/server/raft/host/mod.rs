@@ -1,7 +1,7 @@
 //! The seam between a member and the machine that it runs on.
 //!
 //! Tasks, blocking work, random numbers and connections all come from a [`Host`], and time comes from tokio's clock.
-//! A [`Simulator`] can therefore run a member on one thread and repeat the run exactly (docs/simulation.md). The
+//! A [`Simulator`] can therefore run a member on one thread and repeat the run exactly (docs/develop/simulation.md). The
 //! crate's `clippy.toml` rejects direct uses elsewhere.
 #![allow(clippy::disallowed_methods, reason = "this module is the seam")]
 
