@@ -16,6 +16,7 @@ mod importer;
 pub mod reconcile;
 pub mod controller;
 
+#[doc(hidden)]
 pub use kvorum_planner::*;
 pub use platform::{Platform, PlatformError};
 pub use reconcile::{Pass, Reconciler};

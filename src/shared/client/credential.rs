@@ -84,6 +84,7 @@ impl Credential {
 
 impl Client {
     /// Sends a service credential with every request. etcd and members without service credentials ignore it.
+    #[doc(hidden)]
     pub fn with_credential(mut self, credential: Credential) -> Client {
         self.credential = Some(credential);
         self

@@ -55,6 +55,7 @@ impl Client {
     }
 
     /// Gives leave to found a cluster to the disk of this name, as the member's state shows it.
+    #[doc(hidden)]
     pub async fn give_leave(&self, disk: &str) -> Result<(), Error> {
         let endpoint = self.next_endpoint();
         let path = format!("/kvorum/founding/grant/{disk}");
@@ -67,11 +68,13 @@ impl Client {
     }
 
     /// Any path of the next endpoint, within the call's timeout.
+    #[doc(hidden)]
     pub async fn http_get(&self, path: &str) -> Result<HttpAnswer, Error> {
         self.http_at(self.next_endpoint(), Method::GET, path).await
     }
 
     /// POSTs nothing to any path of one endpoint; each call goes to the next one.
+    #[doc(hidden)]
     pub async fn http_post(&self, path: &str) -> Result<HttpAnswer, Error> {
         self.http_at(self.next_endpoint(), Method::POST, path).await
     }

@@ -164,6 +164,7 @@ impl Client {
     }
 
     /// A client that says of itself that it manages the membership, see [`kvorum_core::types::MANAGER_HEADER`].
+    #[doc(hidden)]
     pub fn as_manager(mut self) -> Client {
         self.manages = true;
         self
@@ -207,6 +208,7 @@ impl Client {
 
     /// Returns and clears the latest certificate error of the first endpoint that has one. It covers the gRPC and
     /// HTTP requests of this client and its clones.
+    #[doc(hidden)]
     pub fn take_certificate_rejection(&self) -> Option<kvorum_tls::CertificateRejection> {
         self.endpoints.iter().find_map(Endpoint::take_certificate_rejection)
     }

@@ -93,6 +93,7 @@ impl Names {
     }
 
     /// The targets of a service such as `_etcd-server._tcp.example.com`, sorted; none when there are no records.
+    #[doc(hidden)]
     pub async fn targets(&self, service: &str) -> io::Result<Vec<SrvTarget>> {
         let found = match self.dns(RESOLV_CONF.as_ref())?.resolver.srv_lookup(service).await {
             Ok(found) => found,

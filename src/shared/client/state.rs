@@ -239,6 +239,7 @@ impl Waiting {
 
 impl Client {
     /// `/kvorum/state`; only members of ours have it.
+    #[doc(hidden)]
     pub async fn state(&self) -> Result<MemberState, Error> {
         self.state_at(self.next_endpoint()).await
     }

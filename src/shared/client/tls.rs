@@ -55,6 +55,7 @@ impl Tls {
     }
 
     /// Performs the handshake on `stream` and verifies the server's certificate for `host`, a name or an IP address.
+    #[doc(hidden)]
     pub async fn connect<S>(&self, host: &str, protocol: Protocol, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
