@@ -18,6 +18,7 @@ pub(crate) mod load;
 pub(crate) mod member;
 pub(crate) mod page;
 pub(crate) mod process;
+pub(crate) mod programs;
 pub(crate) mod stalls;
 pub(crate) mod tools;
 pub(crate) mod trace;

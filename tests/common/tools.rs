@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use super::programs::program;
+
 /// The server under test.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
@@ -15,7 +17,7 @@ pub(crate) struct Server {
 pub(crate) fn server() -> Server {
     match std::env::var_os("KVORUM_TEST_SERVER") {
         Some(path) => Server { path: path.into(), is_ours: false },
-        None => Server { path: env!("CARGO_BIN_EXE_kvorum").into(), is_ours: true },
+        None => Server { path: program("kvorum").into(), is_ours: true },
     }
 }
 

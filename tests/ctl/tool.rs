@@ -10,6 +10,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
 use super::story::Step;
+use crate::common::programs::program;
 use crate::common::tools::tool;
 use crate::common::wait::{holds, until};
 
@@ -57,7 +58,7 @@ impl Tool {
     pub(super) fn ours(folder: &Path) -> Tool {
         let path = folder.join("etcdctl");
         if !path.exists() {
-            std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_kvorumctl"), &path).expect("the folder is ours");
+            std::os::unix::fs::symlink(program("kvorumctl"), &path).expect("the folder is ours");
         }
         Tool { name: "kvorumctl", path, endpoints: Endpoints::Variable }
     }

@@ -1,6 +1,5 @@
 //! Client operations that fill and free a member's space.
 
-use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -11,21 +10,14 @@ use rand::{Rng, SeedableRng};
 
 use crate::common::call::{answer, range};
 use crate::common::cluster::Plan;
+use crate::common::programs::program;
 use crate::common::tools::Server;
 
 /// The time for a call that reads or writes all data.
 pub(crate) const BULK_TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Returns a program from the directory `KVORUM_TEST_PROGRAMS`, or else from this build.
-pub(crate) fn program(name: &str) -> PathBuf {
-    match std::env::var_os("KVORUM_TEST_PROGRAMS") {
-        Some(directory) => std::path::absolute(directory).expect("a directory").join(name),
-        None => PathBuf::from(env!("CARGO_BIN_EXE_kvorum")).with_file_name(name),
-    }
-}
-
 pub(crate) fn plan(members: usize, flags: &[&str]) -> Plan {
-    let server = Server { path: program("kvorum"), is_ours: true };
+    let server = Server { path: program("kvorum").into(), is_ours: true };
     Plan { server, members, flags: flags.iter().map(ToString::to_string).collect(), ..Plan::default() }
 }
 

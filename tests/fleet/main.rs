@@ -16,6 +16,8 @@ mod audit;
 mod fleet;
 mod nodes;
 mod operator;
+#[path = "../common/programs.rs"]
+mod programs;
 #[path = "../common/report.rs"]
 mod report;
 mod table;
@@ -28,6 +30,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::fleet::Fleet;
+use crate::programs::program;
 use crate::table::Column;
 
 /// The name and spec of each kind of cluster.
@@ -76,7 +79,7 @@ fn measure_isolated(kind: &str, spec: &str) -> Result<Vec<Column>> {
     let mut state = tempfile::Builder::new().prefix("kvorum-fleet-").tempdir()?;
     state.disable_cleanup(std::env::var_os("KVORUM_TEST_KEEP").is_some());
     let status = Command::new(root.join("tests/tools/isolate.sh"))
-        .args([root.join("tests/fleet/run.sh"), program("kvorum"), std::env::current_exe()?])
+        .args([root.join("tests/fleet/run.sh"), program("kvorum").into(), std::env::current_exe()?])
         .args([INSIDE, kind, spec])
         .env("KVORUM_KUBE_DIR", state.path())
         .env_remove("KVORUM_KUBE_STORE")
@@ -126,13 +129,6 @@ fn sizes() -> Result<Vec<usize>> {
     sizes
         .filter(is_valid)
         .with_context(|| format!("the fleet sizes are {text:?}: use ascending numbers from 1 to 1000"))
-}
-
-fn program(name: &str) -> PathBuf {
-    match std::env::var_os("KVORUM_TEST_PROGRAMS") {
-        Some(directory) => Path::new(&directory).join(name),
-        None => Path::new(env!("CARGO_BIN_EXE_kvorum")).with_file_name(name),
-    }
 }
 
 fn say(text: &str) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use kvorum::api::{ConditionReason, ConditionType, KvorumClusterStatus};
 
 use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 use crate::discovery::Service;
 use crate::discovery_v3;
@@ -65,7 +66,7 @@ fn by_a_discovery_service_of_the_operators_own() {
 fn held_back(bench: &Bench, member: &str) -> (PathBuf, PathBuf) {
     let (bin, go) = (bench.folder().join("bin"), bench.folder().join("go"));
     fs::create_dir_all(&bin).expect("a folder");
-    symlink(env!("CARGO_BIN_EXE_kvorumctl"), bin.join("kvorumctl")).expect("a link");
+    symlink(program("kvorumctl"), bin.join("kvorumctl")).expect("a link");
     let script = format!(
         "#!/bin/sh\ncase \"$*\" in *--name={member}\\ *) while [ ! -e {} ]; do sleep 0.1; done;; esac\nexec {} \"$@\"\n",
         go.display(),

@@ -15,6 +15,7 @@ use crate::common::bench::{Bench, Turn, our_story, story};
 use crate::common::load::put;
 use crate::common::member::{Member, PATIENCE};
 use crate::common::process::{Launch, Process};
+use crate::common::programs::program;
 use crate::common::tools::{self, Server};
 use crate::common::wait::{holds, until};
 
@@ -40,7 +41,7 @@ impl Service {
             format!("--listen=127.0.0.1:{}", port.number),
             format!("--data-dir=registry.{}", port.number),
         ];
-        Service::of(bench, env!("CARGO_BIN_EXE_kvorumctl").into(), arguments, port)
+        Service::of(bench, program("kvorumctl").into(), arguments, port)
     }
 
     fn of(bench: &Bench, program: PathBuf, arguments: Vec<String>, port: Port) -> Service {

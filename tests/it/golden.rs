@@ -17,6 +17,7 @@ use crate::common::cluster::{Cluster, Plan};
 use crate::common::edit;
 use crate::common::member::{Member, PATIENCE, TIMEOUTS};
 use crate::common::process::{Launch, Process};
+use crate::common::programs::program;
 use crate::common::tools::tool;
 use crate::common::wait::{holds, until};
 
@@ -148,7 +149,7 @@ fn a_discovery_registry_of_0_1_opens() {
         let (golden, address) = (unpack(bench, "0.1"), Address::claim());
         let listen = address.client_url().replace("http://", "--listen=");
         let _registry = Process::start(&Launch {
-            program: env!("CARGO_BIN_EXE_kvorumctl").into(),
+            program: program("kvorumctl").into(),
             arguments: ["discovery", "serve", "--data-dir=registry", &listen].map(String::from).into(),
             environment: Vec::new(),
             folder: golden.clone(),

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::common::bench::Bench;
 use crate::common::load::Load;
 use crate::common::process::{Launch, Process, read_log};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 
 /// For any one change; on a loaded machine the servers' own waits (five seconds of connection
@@ -53,7 +54,7 @@ impl Local {
         let (document, folder) = (bench.folder().join(format!("{name}.yaml")), bench.folder().join(name));
         let argument = |path: &Path| path.display().to_string();
         let launch = Launch {
-            program: env!("CARGO_BIN_EXE_kvorum-operator").into(),
+            program: program("kvorum-operator").into(),
             arguments: vec![
                 "local".to_owned(),
                 "--file".to_owned(),

@@ -13,6 +13,7 @@ use crate::common::bench::{Turn, our_story};
 use crate::common::call::{answer, may_pass, range};
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::member::PATIENCE;
+use crate::common::programs::program;
 use crate::common::tools::tool;
 use crate::common::wait::{holds, until};
 use crate::http::COMPACTED;
@@ -66,7 +67,7 @@ fn a_full_key_space_raises_an_alarm_and_refuses_writes_until_room_is_made() {
         let unhealthy = r#"{"health":"false","reason":"ALARM NOSPACE"}"#;
         assert_eq!((health.code, health.text().trim_end()), (503, unhealthy));
         for format in ["simple", "json", "fields"] {
-            let told = [tool("etcdctl"), env!("CARGO_BIN_EXE_kvorumctl").into()]
+            let told = [tool("etcdctl"), program("kvorumctl").into()]
                 .map(|program| listed(&program, &cluster.members[1].client_url, format));
             assert_eq!(told[0], told[1], "{format}");
         }

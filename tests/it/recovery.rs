@@ -14,6 +14,7 @@ use crate::common::cluster::{Cluster, Plan};
 use crate::common::edit;
 use crate::common::load::{Load, put, put_request, watch_request};
 use crate::common::member::{Member, PATIENCE};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 
 const STORY: Duration = Duration::from_secs(90);
@@ -379,7 +380,7 @@ fn force_new_cluster_keeps_every_acknowledged_write_and_counts_once() {
 
 /// What `kvorumctl recover` wrote on standard output; the error is what it wrote on standard error.
 pub(crate) fn recover(words: &[&str]) -> Result<String, String> {
-    let run = std::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"))
+    let run = std::process::Command::new(program("kvorumctl"))
         .arg("recover")
         .args(words)
         .output()

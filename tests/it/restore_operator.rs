@@ -16,6 +16,7 @@ use crate::certificates::Authority;
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::member::Member;
+use crate::common::programs::program;
 use crate::common::tools;
 use crate::common::wait::{holds, until};
 use crate::local::{Local, SETTLES_WITHIN, is_ready, is_true, kill, lives, pid_of};
@@ -32,7 +33,7 @@ fn prepare_etcd(bench: &Bench) -> Member {
 /// Runs kvorumctl with arguments that contain no spaces, and returns its output or its error.
 async fn ctl(endpoint: &str, arguments: &str) -> Result<String, String> {
     let line = format!("--dial-timeout=30s --command-timeout=30s --endpoints={endpoint} {arguments}");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+    let mut command = Command::new(program("kvorumctl"));
     let output = command.args(line.split_whitespace()).kill_on_drop(true).output().await.unwrap();
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }

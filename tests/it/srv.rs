@@ -23,6 +23,7 @@ use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::load::put;
 use crate::common::member::{Member, PATIENCE};
 use crate::common::process::{Launch, run};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 use crate::discovery::says;
 
@@ -326,7 +327,7 @@ fn without_a_size_two_equal_answers_are_the_members_and_kvorumctl_finds_them_too
             ];
             arguments.extend(words.iter().map(|word| (*word).to_owned()));
             let log = bench.log_file("kvorumctl");
-            let program = env!("CARGO_BIN_EXE_kvorumctl").into();
+            let program = program("kvorumctl").into();
             run(
                 &Launch { program, arguments, environment: Vec::new(), folder: folder.clone(), log },
                 PATIENCE,

@@ -14,6 +14,7 @@ use crate::common::call::answer;
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::load::put_request;
 use crate::common::member::{PATIENCE, TIMEOUTS};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 use crate::prefix_request;
 
@@ -25,7 +26,7 @@ const ESCAPED: &str = r"\x1b[2J\xc2\x9b2J\xe2\x80\xae";
 
 /// Returns the exit code, standard output and standard error.
 async fn top(endpoint: &str, flags: &str) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+    let mut command = Command::new(program("kvorumctl"));
     command.env_clear().args(["top", "--once", "--endpoints", endpoint]).args(flags.split_whitespace());
     let output = command.kill_on_drop(true).output().await.unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

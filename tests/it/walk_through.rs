@@ -13,6 +13,7 @@ use crate::common::address::Net;
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::page;
 use crate::common::process::read_log;
+use crate::common::programs::program;
 use crate::common::wait::until;
 use crate::local::{kill, lives, pid_of};
 use crate::srv::Dns;
@@ -28,7 +29,8 @@ const ON_KUBERNETES: &str = "On Kubernetes";
 #[test]
 fn every_command_of_the_walk_through_does_what_the_page_says() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let mut blocks = page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/start/walk-through.md"));
+        let mut blocks =
+            page::blocks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/start/walk-through.md"));
         blocks.retain(|block| block.chapter != ON_KUBERNETES);
         let net = Net::claim();
         for block in &mut blocks {
@@ -60,11 +62,11 @@ impl Shell {
         let programs = folder.join("programs");
         fs::create_dir(&programs).expect("a folder");
         let ours = [
-            ("kvorum", env!("CARGO_BIN_EXE_kvorum")),
-            ("etcd", env!("CARGO_BIN_EXE_kvorum")),
-            ("kvorumctl", env!("CARGO_BIN_EXE_kvorumctl")),
-            ("etcdctl", env!("CARGO_BIN_EXE_kvorumctl")),
-            ("kvorum-operator", env!("CARGO_BIN_EXE_kvorum-operator")),
+            ("kvorum", program("kvorum")),
+            ("etcd", program("kvorum")),
+            ("kvorumctl", program("kvorumctl")),
+            ("etcdctl", program("kvorumctl")),
+            ("kvorum-operator", program("kvorum-operator")),
         ];
         for (name, program) in ours {
             symlink(program, programs.join(name)).expect("a link");

@@ -12,6 +12,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use crate::api::Api;
+use crate::programs::program;
 
 /// Where the clusters under test live.
 pub(crate) const NAMESPACE: &str = "kvorum-demo";
@@ -42,7 +43,7 @@ impl Bench {
         let kubeconfig = external.unwrap_or_else(|| Path::new(&state).join("kubeconfig"));
         if !(is_external || (keeps() && kubeconfig.exists())) {
             say(started, "starting kubernetes");
-            let server = std::env::var("KVORUM_KUBE_SERVER").unwrap_or(env!("CARGO_BIN_EXE_kvorum").into());
+            let server = std::env::var("KVORUM_KUBE_SERVER").unwrap_or(program("kvorum").into());
             run(Command::new(root.join("tests/kube/up.sh")).env("KVORUM_KUBE_SERVER", server))?;
         }
         let api = Api::connect(&kubeconfig, runtime)?;

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use crate::bench::Bench;
 use crate::failures::on_first_node;
 use crate::operators;
+use crate::programs::program;
 use crate::recovery::Lost;
 use crate::report::{median_and_worst, publish};
 use crate::scenes::{STEP, Stage, condition, endpoint, is_ready, text};
@@ -259,8 +260,8 @@ fn form_local(stage: &Stage) -> Result<Round> {
     let folder = tempfile::tempdir()?;
     let (data, log) = (folder.path().join("data"), File::create(folder.path().join("log"))?);
     stage.quietly(|| {
-        let mut operator = Command::new(env!("CARGO_BIN_EXE_kvorum-operator"))
-            .args(["local", "--server-binary", env!("CARGO_BIN_EXE_kvorum"), "--file"])
+        let mut operator = Command::new(program("kvorum-operator"))
+            .args(["local", "--server-binary", program("kvorum"), "--file"])
             .arg(stage.bench.path("manifests/samples/three-members.yaml"))
             .arg("--dir")
             .arg(&data)

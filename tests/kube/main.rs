@@ -35,6 +35,8 @@ mod placement;
 mod platform;
 mod plugin;
 mod production;
+#[path = "../common/programs.rs"]
+mod programs;
 mod prometheus;
 mod recovery;
 #[path = "../common/report.rs"]

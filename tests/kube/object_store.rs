@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::programs::program;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -97,7 +98,7 @@ impl ObjectStore {
 
     /// Returns the output of `kvorumctl backup list`.
     pub(crate) async fn list(&self, prefix: &str) -> Result<Value> {
-        let output = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"))
+        let output = tokio::process::Command::new(program("kvorumctl"))
             .args(["backup", "list", "--write-out=json"])
             .args([format!("--store=s3://{BUCKET}/{prefix}"), format!("--store-endpoint={}", endpoint())])
             .env_clear()

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 
 use crate::audit::{AuditLog, Request};
 use crate::bench::{Bench, OF_OPERATOR, SYSTEM};
+use crate::programs::program;
 use crate::scenes::{STEP, Stage, scale_in};
 
 pub(crate) fn scale(bench: &Bench, count: usize) -> Result<()> {
@@ -21,7 +22,7 @@ pub(crate) fn scale(bench: &Bench, count: usize) -> Result<()> {
 /// While the operator is a process of this machine, and has no Pod.
 pub(crate) fn by_process<T>(bench: &Bench, done: impl FnOnce() -> Result<T>) -> Result<T> {
     scale(bench, 0)?;
-    let mut operator = Command::new(env!("CARGO_BIN_EXE_kvorum-operator"))
+    let mut operator = Command::new(program("kvorum-operator"))
         .args(["run", "--leader-elect=false", "--image-pull-policy=Never", "--listen-address=127.0.0.1:0"])
         .env("KUBECONFIG", bench.kubeconfig())
         .stdin(Stdio::null())

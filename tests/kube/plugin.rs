@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use crate::bench::{Bench, NAMESPACE};
 use crate::cluster::Cluster;
+use crate::programs::program;
 use crate::recovery::Lost;
 use crate::scenes::{STEP, text};
 
@@ -24,7 +25,7 @@ impl Plugin {
     pub(crate) fn install(bench: &'static Bench) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         for name in ["kubectl-kvorum", "kubectl_complete-kvorum"] {
-            symlink(env!("CARGO_BIN_EXE_kubectl-kvorum"), directory.path().join(name))?;
+            symlink(program("kubectl-kvorum"), directory.path().join(name))?;
         }
         Ok(Self { bench, directory })
     }

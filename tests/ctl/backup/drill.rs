@@ -12,6 +12,7 @@ use super::LIMIT;
 use super::fixture::{Store, compact, execute, put, recreate, source};
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::member::Member;
+use crate::common::programs::program;
 
 /// The scratch directory's path is longer than that of a socket may be.
 fn store_of<'a>(bench: &'a Bench, source: &Member) -> (Store<'a>, PathBuf) {
@@ -154,12 +155,7 @@ fn a_drill_restores_protected_data_into_a_member_without_a_network_address() {
         let (store, scratch) = store_of(bench, &source);
         put(&source, "a", 10).await;
         for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
-            execute(
-                bench,
-                env!("CARGO_BIN_EXE_kvorumctl"),
-                &format!("--endpoints={} {line}", source.client_url),
-            )
-            .await;
+            execute(bench, program("kvorumctl"), &format!("--endpoints={} {line}", source.client_url)).await;
         }
         let store = store.with_flag("--user=root:pw").with_variable("ETCD_LISTEN_METRICS_URLS", "invalid");
         store.ok("save").await;
@@ -170,7 +166,7 @@ fn a_drill_restores_protected_data_into_a_member_without_a_network_address() {
             "#!/bin/sh\n(until [ -S client ] && [ -S peer ]; do sleep 0.01; done\n\
              {{ stat -c %a .; ls -l /proc/$$/fd; echo TCP; cat /proc/net/tcp*; }} >'{}') &\nexec '{}' \"$@\"\n",
             report.display(),
-            env!("CARGO_BIN_EXE_kvorum")
+            program("kvorum")
         );
         fs::write(&script, text).unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();

@@ -15,6 +15,7 @@ use crate::common::bench::Bench;
 use crate::common::call::{answer, range};
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::member::{Member, PATIENCE, TIMEOUTS};
+use crate::common::programs::program;
 use crate::common::tools::Server;
 use crate::common::wait::{holds, until};
 
@@ -133,7 +134,7 @@ impl<'a> Store<'a> {
 
 /// `KVORUM_TEST_CTL` names another release's program, to see whether a test detects its faults.
 fn kvorumctl() -> PathBuf {
-    std::env::var_os("KVORUM_TEST_CTL").map_or_else(|| env!("CARGO_BIN_EXE_kvorumctl").into(), PathBuf::from)
+    std::env::var_os("KVORUM_TEST_CTL").map_or_else(|| program("kvorumctl").into(), PathBuf::from)
 }
 
 pub(super) struct Archiver {

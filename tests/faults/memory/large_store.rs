@@ -17,8 +17,9 @@ use crate::common::call::{add_member, answer, promote_member, range, remove_memb
 use crate::common::cluster::Cluster;
 use crate::common::member::{Member, TIMEOUTS};
 use crate::common::process::run;
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
-use crate::space::{BULK_TIMEOUT, plan, program, put, put_request, range_request};
+use crate::space::{BULK_TIMEOUT, plan, put, put_request, range_request};
 use crate::testbed::launch;
 
 const LIMIT_BYTES: u64 = 256 << 20;
@@ -200,7 +201,7 @@ async fn restore(bench: &Bench, member: &mut Member) {
 async fn snapshot_command(bench: &Bench, command: &str, flags: Vec<String>) {
     let cgroup = Cgroup::new(bench, &format!("snapshot {command}"), LIMIT_BYTES);
     let arguments = ["snapshot", command, "snapshot.db"].map(String::from).into_iter().chain(flags);
-    let mut launch = launch(bench, program("kvorumctl"), arguments.collect());
+    let mut launch = launch(bench, program("kvorumctl").into(), arguments.collect());
     cgroup.wrap(&mut launch.program, &mut launch.arguments);
     let (code, output) = run(&launch, BULK_TIMEOUT).await;
     assert_eq!(code, Some(0), "{output}");

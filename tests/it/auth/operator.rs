@@ -19,6 +19,7 @@ use crate::common::call::{answer, range};
 use crate::common::cluster::Cluster;
 use crate::common::load::put;
 use crate::common::member::{PATIENCE, TIMEOUTS};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 use crate::local::{Local, SETTLES_WITHIN, condition};
 
@@ -162,7 +163,7 @@ fn a_following_cluster_serves_no_anonymous_client() {
 fn restored_users_are_kept() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let (source, _) = start_with_auth(bench, &[]).await;
-        let (ctl, url) = (env!("CARGO_BIN_EXE_kvorumctl"), &source.client_url);
+        let (ctl, url) = (program("kvorumctl"), &source.client_url);
         shell(bench, &format!("'{ctl}' --endpoints={url} --user=root:{PASSWORD} snapshot save source.db"))
             .await;
         let spec = json!({

@@ -12,6 +12,7 @@ use super::{Caller, DENIED, LIMIT, METHODS, enable_auth, grpc_path, plan, shell}
 use crate::common::bench::{Turn, our_story};
 use crate::common::cluster::Cluster;
 use crate::common::member::PATIENCE;
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 
 const OPERATOR: &str = "operator-0123456789abcdef0123456789";
@@ -105,7 +106,7 @@ fn only_the_operator_credential_grants_bootstrap_and_changes_members() {
         assert_manages(&operator, &member.peer_url, true).await;
         assert_read_only(&backup).await;
         assert!(unlisted.put("key").await.unwrap_err().contains("invalid service credential"));
-        let (ctl, url) = (env!("CARGO_BIN_EXE_kvorumctl"), &member.client_url);
+        let (ctl, url) = (program("kvorumctl"), &member.client_url);
         let put = format!("'{ctl}' --endpoints={url} --credential-file=token put key value");
         assert_eq!(shell(bench, &put).await, "OK\n");
         assert!(shell(bench, &format!("! {put} --user=root:a")).await.contains("set only one"));

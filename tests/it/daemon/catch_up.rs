@@ -19,6 +19,7 @@ use crate::common::cluster::{Cluster, Plan};
 use crate::common::gateway::Gateway;
 use crate::common::load::{put, put_request, watch_request};
 use crate::common::member::{Member, PATIENCE};
+use crate::common::programs::program;
 use crate::common::tools::tool;
 use crate::common::wait::until;
 
@@ -66,7 +67,7 @@ fn a_restarted_member_without_quorum_serves_only_its_status_and_a_snapshot() {
         assert_serves_no_client(member).await;
 
         let file = bench.folder().join("saved.db");
-        let mut save = Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+        let mut save = Command::new(program("kvorumctl"));
         save.args(["--endpoints", &member.client_url, "snapshot", "save"]).arg(&file);
         let output = save.output().await.unwrap();
         assert!(output.status.success(), "{output:?}");

@@ -13,6 +13,7 @@ use crate::common::call::remove_member;
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::load::{put, put_request, watch_request};
 use crate::common::member::{Member, PATIENCE};
+use crate::common::programs::program;
 use crate::common::wait::{holds, until};
 use crate::discovery::says;
 
@@ -62,7 +63,7 @@ fn a_member_that_is_not_running_serves_state_but_no_grpc() {
             assert!(!error.is_unsent() && error.to_string().contains(&reason), "{error:?}");
         }
         for command in [&["put", "key", "value"][..], &["get", "key"], &["endpoint", "status"]] {
-            let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+            let mut ctl = tokio::process::Command::new(program("kvorumctl"));
             ctl.args(["--endpoints", &member.client_url, "--command-timeout=2s"]);
             let output = ctl.args(command).output().await.unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr);
@@ -80,7 +81,7 @@ fn kvorumctl_waits_for_its_only_endpoint_to_start() {
         says(&cluster.members[0], "starting", "").await;
         let endpoint = cluster.members[0].client_url.clone();
         let ctl = |line: &str| {
-            let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_kvorumctl"));
+            let mut ctl = tokio::process::Command::new(program("kvorumctl"));
             ctl.args(["--endpoints", &endpoint]).args(line.split(' ')).kill_on_drop(true).output()
         };
         let (put, get) = (ctl("put key value --command-timeout=30s"), ctl("get other --command-timeout=30s"));

@@ -15,6 +15,7 @@ use crate::common::call::range;
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::member::{Member, PATIENCE, TIMEOUTS};
 use crate::common::process::{Launch, Process, read_log};
+use crate::common::programs::program;
 use crate::common::tools::{Server, tool};
 use crate::common::wait::{holds, until};
 
@@ -88,7 +89,7 @@ impl<'a> Migrate<'a> {
         let log = self.bench.log_file("migrate");
         let line = format!("migrate {} {command} --result-file={}.json", self.flags, log.display());
         let process = Process::start(&Launch {
-            program: env!("CARGO_BIN_EXE_kvorumctl").into(),
+            program: program("kvorumctl").into(),
             arguments: line.split_whitespace().map(str::to_owned).collect(),
             environment: self.environment.clone(),
             folder: self.bench.folder().to_owned(),
@@ -105,7 +106,7 @@ impl<'a> Migrate<'a> {
 
     pub(super) async fn status(&self) -> MigrationStatus {
         let line = format!("migrate status -w json {}", self.flags);
-        serde_json::from_str(&run(env!("CARGO_BIN_EXE_kvorumctl").into(), &line).await.unwrap()).unwrap()
+        serde_json::from_str(&run(program("kvorumctl").into(), &line).await.unwrap()).unwrap()
     }
 }
 

@@ -11,6 +11,7 @@ use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::cluster::{Cluster, Plan};
 pub(super) use crate::common::edit::checksums;
 use crate::common::member::Member;
+use crate::common::programs;
 use crate::common::tools::{Server, tool};
 
 pub(super) const BUMP: &str = "--bump-revision=1000 --mark-compacted";
@@ -23,8 +24,7 @@ pub(super) fn test(body: impl AsyncFnOnce(&Bench)) {
 
 fn program(name: &str) -> PathBuf {
     match name {
-        "kvorum" => env!("CARGO_BIN_EXE_kvorum").into(),
-        "kvorumctl" => env!("CARGO_BIN_EXE_kvorumctl").into(),
+        "kvorum" | "kvorumctl" => programs::program(name).into(),
         _ => tool(name),
     }
 }

@@ -11,11 +11,11 @@ use crate::common::address::Address;
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::load::text;
 use crate::common::member::{Member, PATIENCE};
+use crate::common::programs::program;
 use crate::common::tools::{Server, etcd, server, tool};
 use crate::common::wait::{holds, until};
 
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(240);
-const KVORUMCTL: &str = env!("CARGO_BIN_EXE_kvorumctl");
 
 /// Returns the directories of the group's sets.
 async fn generate(bench: &Bench, group: &str, address: &Address) -> Vec<PathBuf> {
@@ -71,7 +71,7 @@ fn expect_accepted(group: &str) {
                 holds(member.log_text().contains("ready to serve client requests"), "not ready")
             })
             .await;
-            for program in [tool("etcdctl"), KVORUMCTL.into()] {
+            for program in [tool("etcdctl"), program("kvorumctl").into()] {
                 let output =
                     put(&program, &address, &set, &ca).arg("--command-timeout=20s").output().await.unwrap();
                 assert!(output.status.success(), "{set:?} with {program:?}: {}", text(&output.stderr));
@@ -115,7 +115,7 @@ fn an_unusable_file_of_our_own_is_refused_at_startup() {
             let mut member = start(bench, &server(), &address, set, Some(bundle));
             assert!(!member.end().await.success());
             assert_plain(&member.log_text(), error);
-            let output = put(KVORUMCTL, &address, set, bundle).output().await.unwrap();
+            let output = put(program("kvorumctl"), &address, set, bundle).output().await.unwrap();
             assert_plain(&text(&output.stderr), "leaf.pem is unusable");
             assert_plain(&text(&output.stderr), error);
         }
@@ -156,8 +156,10 @@ fn kvorumctl_reports_a_rejected_server_certificate_in_words() {
         for (set, bundle, error) in &sets {
             let _etcd = start(bench, &etcd(), &address, set, None);
             until(error, PATIENCE, async || {
-                let output =
-                    put(KVORUMCTL, &address, &valid, bundle).arg("--command-timeout=500ms").output().await;
+                let output = put(program("kvorumctl"), &address, &valid, bundle)
+                    .arg("--command-timeout=500ms")
+                    .output()
+                    .await;
                 let stderr = text(&output.unwrap().stderr);
                 assert_plain(&stderr, "Error");
                 holds(
