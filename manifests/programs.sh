@@ -11,6 +11,9 @@ version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml" | head -n 1)
 etcd_version=$(sed -n 's/^pub const ETCD_VERSION: &str = "\(.*\)";/\1/p' "$root/src/shared/core/types.rs")
 # Installers read the etcd version from the tag, so it comes first. No release of etcd has such a tag.
 etcd_tag=$etcd_version-kvorum.$version
+release_images=("kvorum:$version" "kvorum-operator:$version" "etcd:$etcd_tag")
+# The operator's Pods use the same ID.
+image_user=65532
 
 # machine_of PROGRAM: prints its CPU as `uname -m` does.
 machine_of() {

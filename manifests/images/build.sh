@@ -6,6 +6,7 @@
 #
 # KVORUM_BINARIES   folder of statically linked programs to pack, instead of building them
 # KVORUM_TAG        tag of the images (default: the workspace version). etcd's begins with the etcd version
+# KVORUM_IMAGE_PREFIX  a registry and a slash, for a second name of each image
 # KVORUM_CA_BUNDLE  PEM file with the CAs that the images trust (default: this system's)
 set -euo pipefail
 
@@ -13,12 +14,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 source "$here/../programs.sh"
 source "$here/archive.sh"
 
-# The user that nothing else has; the Pods that the operator makes name the same number.
-user=65532
-
 main() {
-  local tag=${KVORUM_TAG:-$version} binaries folder ca_bundle machine architecture
-  ca_bundle=$(find_ca_bundle)
+  local tag=${KVORUM_TAG:-$version} binaries folder machine architecture
   folder=${1:-${CARGO_TARGET_DIR:-$root/target}/images}
   binaries=${KVORUM_BINARIES:-$(build)}
   machine=$(machine_of "$binaries/kvorum")
@@ -27,32 +24,27 @@ main() {
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
 
-  lay_base "$work/server"
-  install_program "$machine" "$binaries/kvorum" "$work/server/usr/local/bin"
-  install_program "$machine" "$binaries/kvorumctl" "$work/server/usr/local/bin"
-  ln -s kvorum "$work/server/usr/local/bin/etcd"
-  ln -s kvorumctl "$work/server/usr/local/bin/etcdctl"
-  ln -s kvorumctl "$work/server/usr/local/bin/etcdutl"
-  mkdir -p "$work/server/var/lib/kvorum"
+  "$here/layout.sh" server "$binaries" "$work/server"
   archive "kvorum:$tag" "$work/server" "$folder/kvorum.tar" "$architecture" <<END
-{"User": "$user:$user", "WorkingDir": "/var/lib/kvorum", "Env": ["PATH=/usr/local/bin"],
+{"User": "$image_user:$image_user", "WorkingDir": "/var/lib/kvorum", "Env": ["PATH=/usr/local/bin"],
  "Cmd": ["/usr/local/bin/kvorum"],
  "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}, "2381/tcp": {}},
  "Labels": $(labels "Kvorum server and ctl" "$version")}
 END
 
-  # The same layer. It runs as root, as etcd's image does, because kubeadm's keys and data belong to root.
+  # The same layer, with the settings of etcd's image.
   archive "etcd:$etcd_version-kvorum.$tag" "$work/server" "$folder/etcd.tar" "$architecture" <<END
-{"User": "0:0", "WorkingDir": "/", "Env": ["PATH=/usr/local/bin"],
+{"User": "0", "WorkingDir": "/var/lib/etcd/",
+ "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+  "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"],
  "Cmd": ["/usr/local/bin/etcd"],
  "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
  "Labels": $(labels "Kvorum in place of etcd" "$version")}
 END
 
-  lay_base "$work/operator"
-  install_program "$machine" "$binaries/kvorum-operator" "$work/operator/usr/local/bin"
+  "$here/layout.sh" operator "$binaries" "$work/operator"
   archive "kvorum-operator:$tag" "$work/operator" "$folder/kvorum-operator.tar" "$architecture" <<END
-{"User": "$user:$user", "WorkingDir": "/", "Env": ["PATH=/usr/local/bin"],
+{"User": "$image_user:$image_user", "WorkingDir": "/", "Env": ["PATH=/usr/local/bin"],
  "Entrypoint": ["/usr/local/bin/kvorum-operator"], "Cmd": ["run"],
  "ExposedPorts": {"8080/tcp": {}},
  "Labels": $(labels "Kvorum operator" "$version")}
@@ -66,30 +58,6 @@ build() {
   host=$(rustc -vV | sed -n 's/^host: //p')
   (cd "$root" && cargo build --release --locked --bins --target "$host" >&2)
   echo "${CARGO_TARGET_DIR:-$root/target}/$host/release"
-}
-
-# Without CAs, the images could not reach a cloud object store.
-find_ca_bundle() {
-  # Debian, Alpine and Arch; Fedora and RHEL; SUSE; macOS and the BSDs.
-  local file files=(/etc/ssl/certs/ca-certificates.crt /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem
-    /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/ca-bundle.pem /etc/ssl/cert.pem)
-  [[ -z ${KVORUM_CA_BUNDLE:-} ]] || files=("$KVORUM_CA_BUNDLE")
-  for file in "${files[@]}"; do
-    if grep -qs -e '-----BEGIN CERTIFICATE-----' "$file"; then
-      echo "$file"
-      return
-    fi
-  done
-  fail "no CA certificates in ${files[*]}; install the package ca-certificates, or set KVORUM_CA_BUNDLE to a PEM file"
-}
-
-# Names of users and the order of name lookups: all that a static program may still ask of a system.
-lay_base() {
-  mkdir -p "$1/etc" "$1/usr/local/bin" "$1/tmp"
-  echo "kvorum:x:$user:$user:kvorum:/nonexistent:/sbin/nologin" >"$1/etc/passwd"
-  echo "kvorum:x:$user:" >"$1/etc/group"
-  echo "hosts: files dns" >"$1/etc/nsswitch.conf"
-  install -D -m 644 "$ca_bundle" "$1/etc/ssl/certs/ca-certificates.crt"
 }
 
 labels() {

@@ -19,7 +19,8 @@ fn main() -> ExitCode {
     // A huge page is cleared as a whole when it is first touched. That is most of what a start costs, and half of
     // the memory of a small member; under load it saves nothing that could be measured.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    let config = match Config::load(std::env::args_os().skip(1), std::env::vars_os()) {
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    let config = match Config::load_at_startup(&arguments, &std::env::vars_os().collect::<Vec<_>>()) {
         Ok(config) => config,
         Err(not_started) => return refuse(&not_started),
     };

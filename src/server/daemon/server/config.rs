@@ -6,6 +6,7 @@
 
 mod notes;
 pub(super) mod tls;
+mod working_directory;
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
