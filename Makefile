@@ -10,7 +10,7 @@ CARGO_TARGET_DIR ?= target
 
 # Each target has a default Cargo profile. PROFILE=name overrides it.
 profile  = $(or $(PROFILE),dev)
-build images dist push bench figures explore simulate: profile = $(or $(PROFILE),release)
+build clients images dist push release-check bench figures explore simulate: profile = $(or $(PROFILE),release)
 
 BUILD    = --profile $(profile) --target $(HOST)
 BIN      = $(abspath $(CARGO_TARGET_DIR))/$(HOST)/$(patsubst dev,debug,$(profile))
@@ -33,23 +33,36 @@ TEST_IMAGES = $(BIN)/test-images
 TOOLS   := $(or $(KVORUM_TOOLS_BIN),$(or $(KVORUM_TOOLS),$(HOME)/.cache/kvorum-tools)/bin)
 export KVORUM_TOOLS_BIN := $(TOOLS)
 FUZZ    := --manifest-path tests/fuzz/Cargo.toml
-SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/*/*.sh docs/examples/*/*.sh)
+SCRIPTS := .ci/run $(wildcard tests/*/*.sh tests/tools/*/*.sh manifests/*.sh manifests/*/*.sh docs/examples/*/*.sh docs/site/*.sh)
 
 # The parts of `make test-long`. kube-NAME is a part in tests/kube/catalog.rs, and explore-NAME is a module in
 # src/operator/planner/plan/tests/explore/long.rs. tests/tidy checks that none is missing here.
 KUBE_PARTS    := kube-backups kube-mistakes kube-nodes kube-outages kube-platform kube-recovery kube-security kube-upgrade
 EXPLORE_PARTS := explore-small explore-three explore-five explore-five-full explore-nodes \
                  explore-loss-small explore-loss-automatic explore-loss-confirm explore-loss-five
-LONG_PARTS    := upgrade differential conformance examples availability faults memory crash migration tenants backups stores \
+LONG_PARTS    := upgrade differential conformance examples docs availability faults memory crash migration tenants backups stores \
                  switch convert dist arm64 kubeadm fleet simulation patroni subchart $(KUBE_PARTS) $(EXPLORE_PARTS)
+comma         := ,
 UNKNOWN_PARTS  = $(filter-out $(LONG_PARTS),$(PART))
 
 SHARD ?= 0/200
 # The releases that the upgrade tests start from. `make test-kube SCENARIOS=upgrade` takes the last one.
-FROM  ?= 0.1 0.2
+FROM  ?= 0.1 0.2 0.3
+
+# REPOSITORY=owner/name on GitHub sets the three addresses of a release.
+ifdef REPOSITORY
+owner       := $(shell echo '$(firstword $(subst /, ,$(REPOSITORY)))' | tr A-Z a-z)
+version     := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+export REGISTRY ?= ghcr.io/$(owner)
+RELEASE_URL ?= https://github.com/$(REPOSITORY)/releases/download/v$(version)
+SOURCE_URL  ?= https://github.com/$(REPOSITORY)/blob/v$(version)
+endif
+DIST    := $(CARGO_TARGET_DIR)/dist
+RESULTS := $(CARGO_TARGET_DIR)/release-check
 
 .PHONY: help build demo test test-long test-differential simulate explore mutants verify fix generate images bench figures \
-        dist push fleet workloads large-store test-kube-external \
+        clients release-check publish advisories long-parts test-install \
+        dist push fleet workloads large-store test-kube-external docs \
         conformance fuzz kube-up kube-down kube-programs test-kube tools $(addprefix long-,$(LONG_PARTS))
 .NOTPARALLEL:
 
@@ -58,8 +71,13 @@ help: ## list the targets
 	@printf '\nPROFILE=dev or PROFILE=release overrides the Cargo profile of a target.\n'
 	@echo 'Parts of test-long: $(LONG_PARTS)' | fold -s -w 110
 
-build: ## build the four programs (release profile)
+build: ## build the programs (release profile)
 	$(PROGRAMS)
+
+clients: ## build only kvorumctl and the kubectl plugin, which also compile for macOS
+	cargo build $(BUILD) --locked --no-default-features --features ctl,plugin --bin kvorumctl --bin kubectl-kvorum
+	$(BIN)/kvorumctl version
+	$(BIN)/kubectl-kvorum --version
 
 demo: ## run the operator and a three-member cluster on this machine
 	$(PROGRAMS)
@@ -74,6 +92,10 @@ test-long: ## run the long tests, or one part with PART=name (kube-* and subchar
 	$(if $(UNKNOWN_PARTS),$(error unknown PART '$(UNKNOWN_PARTS)': use one of $(LONG_PARTS)))
 	@$(MAKE) --no-print-directory --keep-going $(addprefix long-,$(or $(PART),$(LONG_PARTS)))
 
+# The matrix of the nightly workflow.
+long-parts:
+	@echo 'parts=["$(subst $() ,"$(comma) ",$(strip $(LONG_PARTS)))"]'
+
 long-upgrade: tools
 	for release in $(FROM); do tests/tools/install.sh kvorum-$$release || exit; done
 	cargo test $(BUILD) --test upgrade -- $(addprefix from_,$(subst .,_,$(FROM)))
@@ -85,6 +107,10 @@ long-conformance: conformance
 long-examples:
 	$(if $(SERVER),,$(PROGRAMS))
 	tests/examples/run.sh $(or $(SERVER),$(BIN)/kvorum)
+
+long-docs: docs
+	tests/tools/install.sh browser
+	tests/docs/browser.sh $(CARGO_TARGET_DIR)/docs $(CARGO_TARGET_DIR)/docs-screenshots
 
 long-availability:
 	tests/tools/install.sh faults
@@ -120,11 +146,13 @@ long-stores:
 	tests/tools/install.sh stores
 	cargo test $(BUILD) --test ctl -- --ignored --test-threads 1 backup::
 
-long-dist:
+long-dist: tools
 	tests/tools/install.sh dist
 	$(PROGRAMS)
-	tests/dist/archive.sh $(BIN)
+	tests/dist/files.sh $(BIN)
 	tests/dist/registry.sh $(BIN)
+	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
+	tests/dist/image.sh $(TEST_IMAGES)/etcd.tar
 	tests/dist/cargo-install.sh
 
 long-arm64: ARCHS = amd64 arm64
@@ -133,7 +161,7 @@ long-arm64:
 	tests/tools/install.sh qemu
 	$(RELEASE_PROGRAMS)
 	tests/dist/server.sh $(call bin-of,$(target-arm64))/{kvorum,kvorumctl,kvorumctl} qemu-aarch64
-	tests/dist/archive.sh $(RELEASE_BINS)
+	tests/dist/files.sh $(RELEASE_BINS)
 	tests/dist/registry.sh $(RELEASE_BINS)
 
 long-kubeadm:
@@ -199,6 +227,7 @@ verify: ## check formatting, lints, doc comments, licenses and dependencies
 	cargo fmt --all --check
 	cargo fmt $(FUZZ) --check
 	$(TOOLS)/shellcheck --external-sources --source-path SCRIPTDIR $(SCRIPTS)
+	$(TOOLS)/actionlint -shellcheck $(TOOLS)/shellcheck
 	tests/tidy/go.sh
 	tests/tidy/examples.sh
 	tests/tidy/dependencies.sh
@@ -210,6 +239,10 @@ verify: ## check formatting, lints, doc comments, licenses and dependencies
 	CUSTOM_LIBFUZZER_PATH=/unused/libfuzzer.a \
 	  cargo clippy $(FUZZ) --target-dir $(CARGO_TARGET_DIR) --locked -- -D warnings
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" cargo doc --no-deps --document-private-items --quiet
+
+advisories: ## check the dependencies against RustSec's advisories (needs the internet)
+	$(if $(HOST),tests/tools/install.sh lint)
+	$(TOOLS)/cargo-deny --workspace --locked check advisories
 
 fix: generate ## format the code, apply lint fixes and update generated files
 	cargo clippy --fix --allow-dirty --allow-staged --all-targets
@@ -226,18 +259,36 @@ generate: ## update the CRD, install.yaml, the generated docs and the planner tr
 	KVORUM_UPDATE=1 cargo test $(BUILD) --test tidy generated
 	KVORUM_UPDATE=1 cargo test $(BUILD) --lib plan::tests::traces
 
+docs: ## build the manual as a searchable site in target/docs, and check its links
+	tests/tools/install.sh mdbook
+	docs/site/build.sh $(TOOLS)/mdbook $(CARGO_TARGET_DIR)/docs
+
 images: ## build the images as Docker archives, without a container engine; ARCHS="amd64 arm64"
 	$(RELEASE_PROGRAMS)
 	$(foreach target,$(RELEASED),KVORUM_BINARIES=$(call bin-of,$(target)) \
 	  manifests/images/build.sh $(IMAGES)$(addprefix /,$(filter-out $(HOST),$(target)));)
 
+dist: export KVORUM_REGISTRY = $(REGISTRY)
 dist: export KVORUM_RELEASE_URL = $(RELEASE_URL)
-dist: ## write archives, deb and rpm packages, charts and an SBOM to target/dist; ARCHS, RELEASE_URL
+dist push: export KVORUM_SOURCE_URL = $(SOURCE_URL)
+dist: ## write the release files to target/dist; ARCHS, and REPOSITORY or REGISTRY, RELEASE_URL and SOURCE_URL
 	$(if $(HOST),tests/tools/install.sh packages)
 	$(RELEASE_PROGRAMS)
-	manifests/dist.sh $(RELEASE_BINS) $(CARGO_TARGET_DIR)/dist
+	manifests/dist.sh $(RELEASE_BINS) $(DIST)
 
-push: export KVORUM_PLAIN_HTTP = $(PLAIN_HTTP)
+# Each profile has its own results, so a check of dev programs never allows a release.
+release-check: dist ## test the release files, and resume after an interruption (needs root); PART=install
+	tests/release/check.sh $(DIST) $(RESULTS)/$(profile) $(PART)
+
+publish: export KVORUM_TAG = $(TAG)
+publish: export KVORUM_REPOSITORY = $(REPOSITORY)
+publish: export KVORUM_SIGNING_KEY = $(SIGNING_KEY)
+publish: ## publish and sign the checked release files; TAG=vVERSION, and REPOSITORY or REGISTRY
+	manifests/push.sh --check "$${REGISTRY:-}"
+	tests/tools/install.sh publish
+	manifests/publish.sh "$$REGISTRY" $(DIST) $(RESULTS)/release
+
+push publish: export KVORUM_PLAIN_HTTP = $(PLAIN_HTTP)
 push: ## publish the images and charts to REGISTRY=host/path, and write target/push/install.yaml; ARCHS
 	manifests/push.sh --check "$${REGISTRY:-}"
 	tests/tools/install.sh push
@@ -246,19 +297,18 @@ push: ## publish the images and charts to REGISTRY=host/path, and write target/p
 
 bench: build tools ## benchmark the server against etcd and update docs/benchmarks.md
 	tests/tools/install.sh benchmark
-	$(BIN)/kvorumctl bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd \
+	$(BIN)/kvorum-bench versus-etcd --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd \
 	  --benchmark-tool $(TOOLS)/etcd-benchmark --rounds 4 --seconds 180 $(or $(BENCH_FLAGS),--out docs/benchmarks.md)
 	$(if $(BENCH_FLAGS),,@$(MAKE) --no-print-directory workloads)
 
-# As in `fleet`, only the programs need the release profile.
+workloads large-store: profile = $(or $(PROFILE),release)
 workloads: build tools ## benchmark idle, light and Kubernetes loads against etcd and update docs/benchmarks.md (needs root)
 	tests/tools/install.sh perf
-	KVORUM_FIGURES=docs/benchmarks.md KVORUM_TEST_PROGRAMS=$(dir $(BIN))release \
-	  cargo test $(BUILD) --test workloads -- versus_etcd
+	$(BIN)/kvorum-bench workloads --kvorum $(BIN)/kvorum --etcd $(TOOLS)/etcd --out docs/benchmarks.md
 
 large-store: build ## measure maintenance with 30 GB and update docs/benchmarks.md (needs root); GB=n
-	KVORUM_STORE_GB=$(or $(GB),30) KVORUM_FIGURES=docs/benchmarks.md KVORUM_TEST_PROGRAMS=$(dir $(BIN))release \
-	  cargo test $(BUILD) --test workloads -- large_store
+	$(BIN)/kvorum-bench large-store --kvorum $(BIN)/kvorum --kvorumctl $(BIN)/kvorumctl \
+	  $(if $(GB),--gb $(GB) )--out docs/benchmarks.md
 
 kube-up: ## start a three-node test Kubernetes on this machine (needs root)
 	tests/kube/up.sh --check
@@ -279,6 +329,10 @@ endef
 
 kube-programs:
 	$(prepare-kube)
+
+test-install: ## run README's commands on an empty Kubernetes (needs root)
+	$(prepare-kube)
+	KVORUM_KUBE_SERVER=$(BIN)/kvorum tests/dist/kubernetes.sh $(TEST_IMAGES) manifest
 
 test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (needs root)
 	$(prepare-kube)

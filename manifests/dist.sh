@@ -3,15 +3,18 @@
 #   dist.sh PROGRAMS[:PROGRAMS...] OUTPUT    one directory of programs for each architecture
 #
 # KVORUM_GZIP_LEVEL    1 (fastest) to 9 (default: 6)
+# KVORUM_REGISTRY      where the images will be published, for the charts and install.yaml
 # KVORUM_RELEASE_URL   where the files will be published, for the krew manifest
+# KVORUM_SOURCE_URL    where this commit can be browsed, for links to the manual
 source "$(dirname "$0")/release.sh"
 
 release_url=${KVORUM_RELEASE_URL:-https://example.com/kvorum/v$version}
 
 main() {
   [[ $# == 2 ]] || fail "usage: dist.sh PROGRAMS[:PROGRAMS...] OUTPUT"
-  [[ $release_url =~ ^https?://[A-Za-z0-9._~:/%@+-]+$ ]] ||
-    fail "RELEASE_URL is '$release_url': use a URL such as https://example.com/kvorum/v$version"
+  check_url RELEASE_URL "$release_url" "https://example.com/kvorum/v$version"
+  [[ -z ${KVORUM_REGISTRY:-} ]] || check_registry "$KVORUM_REGISTRY"
+  local prefix=${KVORUM_REGISTRY:+${KVORUM_REGISTRY%/}/}
   local output=$2 directories programs machine architecture name
   IFS=: read -ra directories <<<"$1"
   mkdir "$work/output"
@@ -22,12 +25,14 @@ main() {
     name=kvorum-$version-linux-$architecture
     [[ ! -e $work/$name ]] || fail "two directories have programs for $architecture"
     write_archive "$programs" "$machine" "$name"
+    write_bench_archive "$programs" "$machine" "kvorum-bench-$version-linux-$architecture"
+    package_images "$programs" "$work/output" "$prefix"
     write_etcd_archive "$work/$name/bin" "etcd-v$etcd_tag-linux-$architecture"
     write_packages "$work/$name/bin" "$machine" "$architecture"
     write_sbom "$machine" >"$work/output/$name.cdx.json"
     krew_platform "$architecture" "$name" >>"$work/output/kvorum.yaml"
   done
-  package_charts "$work/output"
+  package_charts "$work/output" "$prefix"
   (cd "$work/output" && sha256sum -- *) >"$work/SHA256SUMS"
   mkdir -p -- "$output"
   mv -- "$work"/output/* "$work/SHA256SUMS" "$output"
@@ -47,6 +52,22 @@ write_archive() {
   pack "$work/output/$name.tar.gz" --directory "$work" "$name"
 }
 
+write_bench_archive() {
+  local programs=$1 machine=$2 name=$3
+  mkdir -p "$work/$name/bin"
+  install_program "$machine" "$programs/kvorum-bench" "$work/$name/bin"
+  install -m 644 "$root/LICENSE" "$work/$name"
+  pack "$work/output/$name.tar.gz" --directory "$work" "$name"
+}
+
+# print_page PAGE: prints a page of the manual for use outside it. Links to other files lead to SOURCE_URL, or
+# become plain text.
+print_page() {
+  local replacement='\1'
+  [[ -z $source_url ]] || replacement="[\\1](${source_url%/}/${1%/*}/\\2)"
+  sed -E "s|\[([^]]*)\]\(([^#:)][^:)]*)\)|$replacement|g" "$root/$1"
+}
+
 # Installers extract or copy single files, so the programs are copies and not links.
 write_etcd_archive() {
   local programs=$1 name=$2 directory=$work/$2
@@ -55,7 +76,11 @@ write_etcd_archive() {
   cp "$programs/kvorumctl" "$directory/etcdctl"
   cp "$programs/kvorumctl" "$directory/etcdutl"
   install -m 644 "$root/LICENSE" "$directory"
-  install -m 644 "$root/docs/hosts/install-on-hosts.md" "$directory/README.md"
+  print_page docs/hosts/install-on-hosts.md >"$directory/README.md"
+  print_page docs/reference/kvorumctl.md >"$directory/README-etcdctl.md"
+  print_page docs/hosts/snapshots.md >"$directory/README-etcdutl.md"
+  mkdir "$directory/Documentation"
+  print_page docs/reference/configuration.md >"$directory/Documentation/configuration.md"
   pack "$work/output/$name.tar.gz" --directory "$work" "$name"
 }
 
@@ -65,7 +90,7 @@ write_packages() (
   mkdir -p "$work/package-$machine/debian"
   cd "$work/package-$machine" || exit
   cp "$programs"/{kvorum,kvorumctl} "$root"/manifests/packages/* "$root"/{LICENSE,rust-toolchain.toml} .
-  cp "$root/docs/hosts/install-on-hosts.md" .
+  print_page docs/hosts/install-on-hosts.md >install-on-hosts.md
   cp after-install.sh debian/postinst
   cp before-remove.sh debian/prerm
   touch lib.rs
@@ -88,7 +113,7 @@ END
   mv "rpm/RPMS/$machine"/*.rpm "$work/output"
 )
 
-# Prints a CycloneDX list of the crates that are linked into the four programs.
+# Prints a CycloneDX list of the crates that are linked into the programs.
 write_sbom() {
   (cd "$root" && cargo tree --quiet --locked --package kvorum --target "$1-unknown-linux-gnu" \
     --edges normal,no-proc-macro --prefix none --format '{p}|{l}|') |

@@ -1,32 +1,27 @@
 #!/usr/bin/env bash
-# Tests the files of `make dist`, and runs what they contain: archive.sh PROGRAMS[:PROGRAMS...]
+# Tests the archives and the descriptions of the release files, and runs the programs in them: archive.sh FILES
 source "$(dirname "$0")/lib.sh"
-programs=$(absolute "${1:?usage: archive.sh PROGRAMS[:PROGRAMS...]}")
+files=$(realpath "${1:?usage: archive.sh FILES}")
 cd "$work" || exit
 
-refuses "absent/kvorum is missing" "$root/manifests/dist.sh" absent "release files"
-KVORUM_RELEASE_URL="a b" refuses "RELEASE_URL is 'a b'" "$root/manifests/dist.sh" "$programs" "release files"
-[[ ! -e "release files" ]] || fail "a failed run wrote output"
-"$root/manifests/dist.sh" "$programs" "release files"
-(umask 077 && TZ=Asia/Tokyo "$root/manifests/dist.sh" "$programs" again >/dev/null)
-diff "release files/SHA256SUMS" again/SHA256SUMS || fail "the release files are not reproducible"
-cd "release files" || exit
+cut -c 67- "$files/SHA256SUMS" | xargs --delimiter '\n' -I {} ln -s "$files/{}" .
+ln -s "$files/SHA256SUMS" .
 sha256sum --check --strict --quiet SHA256SUMS
-for file in *; do
-  [[ $file == SHA256SUMS ]] || prints "  $file" cat SHA256SUMS
-done
 for chart in "$root"/charts/*; do
   helm lint --strict --quiet "${chart##*/}-$version.tgz"
 done
-prints "image: kvorum-operator:$version" grep image: install.yaml
+prints "kvorum-operator:$version" grep image: install.yaml
 
 for archive in "kvorum-$version"-linux-*.tar.gz; do
   name=${archive%.tar.gz}
   architecture=${name##*-}
   tar -xzf "$archive"
   tar -xzf "etcd-v$etcd_tag-linux-$architecture.tar.gz"
+  tar -xzf "kvorum-bench-$version-linux-$architecture.tar.gz"
+  ! grep -rE --include '*.md' '\]\([^#:)][^:)]*\)' "etcd-v$etcd_tag-linux-$architecture" ||
+    fail "the archive's pages link to files that it lacks"
   cmp "$name/LICENSE" "$root/LICENSE"
-  for program in "$name"/bin/* "etcd-v$etcd_tag-linux-$architecture"/etcd{,ctl,utl}; do
+  for program in {"$name","kvorum-bench-$version-linux-$architecture"}/bin/* "etcd-v$etcd_tag-linux-$architecture"/etcd{,ctl,utl}; do
     [[ ! $(readelf --sections "$program") =~ \.symtab|\.debug_info ]] || fail "$program is not stripped"
     machine=$(machine_of "$program")
     prints "$architecture" architecture_of "$machine"
@@ -43,14 +38,12 @@ installed=$PWD/kvorum-$version-linux-$host_architecture
 prints status "$installed/bin/kubectl_complete-kvorum" sta
 "$root/tests/dist/cluster.sh" "$installed/bin" "$installed/three-members.yaml"
 
+PATH=$PWD/kvorum-bench-$version-linux-$host_architecture/bin:$PATH prints put-100 \
+  "$installed/bin/kvorumctl" bench versus-etcd --kvorum "$installed/bin/kvorum" --kvorum-only --rows put-100 \
+  --rounds 1 --seconds 30 --scale 0.01
+
 etcd=$PWD/etcd-v$etcd_tag-linux-$host_architecture
 prints "etcd Version: $etcd_version" "$etcd/etcd" --version
 prints "etcdctl version: $etcd_version" "$etcd/etcdctl" version
 prints "etcdutl version: $etcd_version" "$etcd/etcdutl" version
 "$root/tests/dist/server.sh" "$etcd"/etcd{,ctl,utl}
-
-if [[ $(id -u) == 0 ]]; then
-  "$root/tests/dist/packages.sh" "$PWD/kvorum_$version-1_$host_architecture.deb" "$PWD/kvorum-$version-1.$(uname -m).rpm"
-else
-  echo "skipped: installing the deb and the rpm needs root"
-fi

@@ -40,3 +40,28 @@ wait_for() {
     sleep 1
   done
 }
+
+# Starts a registry at $host. Call it after `isolate`, in $work.
+start_registry() {
+  host=127.0.0.1:5000
+  # Keeps the user's logins and caches out of the test.
+  export HOME=$work DOCKER_CONFIG=$work REGISTRY_AUTH_FILE=$work/auth.json HELM_REGISTRY_CONFIG=$work/auth.json
+  echo '{"auths": {}}' >auth.json
+  cat >registry.yaml <<END
+version: 0.1
+storage: {filesystem: {rootdirectory: "$work/storage"}}
+http: {addr: "$host"}
+END
+  # The server takes every REGISTRY_* variable for a setting.
+  env --ignore-environment "PATH=$PATH" OTEL_TRACES_EXPORTER=none docker-registry serve registry.yaml >registry.log 2>&1 &
+  wait_for registry.log grep "listening on" registry.log
+}
+
+# pull_image NAME:TAG ARCHITECTURE DIRECTORY: unpacks an image of $registry.
+pull_image() {
+  local layer
+  # shellcheck disable=SC2154  # The caller sets it.
+  skopeo --override-arch "$2" copy --quiet --src-tls-verify=false "docker://$registry/$1" "dir:$3"
+  layer=$(jq -r '.layers[0].digest' "$3/manifest.json")
+  tar -xzf "$3/${layer#sha256:}" --no-same-owner --directory "$3"
+}

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Installs the deb and then the rpm, runs the unit's command line as its user, and removes the package.
-#   packages.sh DEB RPM    absolute paths; needs root
+#   packages.sh FILES    the release files; needs root
 #
 # /etc, /usr and /var are overlays in a private mount namespace, so the machine stays unchanged.
 source "$(dirname "$0")/lib.sh"
-[[ $# == 2 ]] || fail "usage: packages.sh DEB RPM"
-isolate "$@"
+files=$(realpath "${1:?usage: packages.sh FILES}")
+[[ $(id -u) == 0 ]] || fail "installing the deb and the rpm needs root"
+isolate "$files"
+deb_file=$files/kvorum_$version-1_$host_architecture.deb rpm_file=$files/kvorum-$version-1.$(uname -m).rpm
 cd "$work" || exit
 unit=/usr/lib/systemd/system/kvorum.service
 
@@ -50,7 +52,7 @@ stop_unit() {
 ctl() { /usr/bin/kvorumctl --endpoints "http://127.0.0.1:$1" --command-timeout 30s "${@:2}"; }
 
 hide_machine
-dpkg --install "$1" >/dev/null
+dpkg --install "$deb_file" >/dev/null
 if command -v systemd-analyze >/dev/null; then
   findings=$(systemd-analyze verify --man=no "$unit" 2>&1) || fail "the unit is invalid: $findings"
   [[ $findings != *kvorum.service* ]] || fail "the unit has a warning: $findings"
@@ -64,7 +66,7 @@ cat >>/etc/default/kvorum <<END
 ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:12379
 DAEMON_ARGS=--advertise-client-urls=http://127.0.0.1:12379 --auto-compaction-retention=1h
 END
-dpkg --install "$1" >/dev/null
+dpkg --install "$deb_file" >/dev/null
 start_unit
 prints hello ctl 12379 get greeting
 stop_unit
@@ -73,7 +75,7 @@ dpkg --purge kvorum >/dev/null
 
 # Debian's rpm database does not know the system's packages. The data must have survived the purge.
 rpm=(rpm --dbpath /var/lib/kvorum-test-rpm)
-"${rpm[@]}" --install --nodeps "$2" 2>rpm.log || fail "cannot install the rpm: $(cat rpm.log)"
+"${rpm[@]}" --install --nodeps "$rpm_file" 2>rpm.log || fail "cannot install the rpm: $(cat rpm.log)"
 prints /etc/default/kvorum "${rpm[@]}" --query --configfiles kvorum
 start_unit
 prints hello ctl 2379 get greeting

@@ -5,10 +5,7 @@ programs=$(absolute "${1:?usage: registry.sh PROGRAMS[:PROGRAMS...]}")
 isolate "$@"
 cd "$work" || exit
 
-# Keeps the user's logins and caches out of the test.
-export HOME=$work DOCKER_CONFIG=$work REGISTRY_AUTH_FILE=$work/auth.json HELM_REGISTRY_CONFIG=$work/auth.json
-echo '{"auths": {}}' >auth.json
-host=127.0.0.1:5000
+start_registry
 registry=$host/team/db
 push=$root/manifests/push.sh
 
@@ -16,15 +13,6 @@ for invalid in "" team team/db "http://$host" "$host/Team" "$host/db:1" "$host/a
   refuses "REGISTRY is '$invalid'" "$push" --check "$invalid"
 done
 KVORUM_PLAIN_HTTP=no refuses "use 0 or 1" "$push" --check "$registry"
-
-cat >registry.yaml <<END
-version: 0.1
-storage: {filesystem: {rootdirectory: "$work/storage"}}
-http: {addr: "$host"}
-END
-# The server takes every REGISTRY_* variable for a setting.
-env --ignore-environment "PATH=$PATH" OTEL_TRACES_EXPORTER=none docker-registry serve registry.yaml >registry.log 2>&1 &
-wait_for registry.log grep "listening on" registry.log
 
 KVORUM_PLAIN_HTTP=0 refuses "HTTP response to HTTPS client" "$push" "$registry" "$programs" output
 [[ ! -e output/install.yaml ]] || fail "a failed push wrote install.yaml"
@@ -48,12 +36,10 @@ IFS=: read -ra directories <<<"$programs"
 for directory in "${directories[@]}"; do
   machine=$(machine_of "$directory/kvorum")
   architecture=$(architecture_of "$machine")
-  for image in "kvorum:$version" "kvorum-operator:$version" "etcd:$etcd_tag"; do
+  for image in "${release_images[@]}"; do
     name=${image%:*}
     pulled=$name-$architecture
-    skopeo --override-arch "$architecture" copy --quiet --src-tls-verify=false "docker://$registry/$image" "dir:$pulled"
-    layer=$(jq -r '.layers[0].digest' "$pulled/manifest.json")
-    tar -xzf "$pulled/${layer#sha256:}" --no-same-owner --directory "$pulled"
+    pull_image "$image" "$architecture" "$pulled"
     prints "$machine" machine_of "$pulled/usr/local/bin/$name"
     if [[ $architecture == "$host_architecture" ]]; then
       prints "$("$directory/${name/etcd/kvorum}" --version)" "$pulled/usr/local/bin/$name" --version

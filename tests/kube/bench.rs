@@ -66,6 +66,14 @@ impl Bench {
         self.root.join(relative)
     }
 
+    /// Returns a chart's package in the directory `KVORUM_RELEASE_FILES`, or else the chart in this checkout.
+    pub(crate) fn chart(&self, name: &str) -> PathBuf {
+        match std::env::var_os("KVORUM_RELEASE_FILES") {
+            Some(files) => Path::new(&files).join(format!("{name}-{}.tgz", env!("CARGO_PKG_VERSION"))),
+            None => self.path("charts").join(name),
+        }
+    }
+
     pub(crate) fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
     }

@@ -37,8 +37,8 @@ remove_network() {
 remove_cgroups() { wait_for 10 "cgroups of the nodes removed" cgroups_removed; }
 
 cgroups_removed() {
-  find /sys/fs/cgroup/*/kvorum-node-* -depth -type d -exec rmdir {} + 2>/dev/null || true
-  ! compgen -G '/sys/fs/cgroup/*/kvorum-node-*'
+  find /sys/fs/cgroup/{,*/}kvorum-node-* -depth -type d -exec rmdir {} + 2>/dev/null || true
+  ! compgen -G '/sys/fs/cgroup/*/kvorum-node-*' && ! compgen -G '/sys/fs/cgroup/kvorum-node-*'
 }
 
 main

@@ -92,7 +92,7 @@ pub(crate) fn install(bench: &Bench) -> Result<()> {
     bench.helm(&[
         "install",
         RELEASE,
-        &bench.path("charts/kvorum-operator").to_string_lossy(),
+        &bench.chart("kvorum-operator").to_string_lossy(),
         "--create-namespace",
         "--wait",
         "--timeout=5m",

@@ -146,7 +146,7 @@ pub(crate) fn health_rules(bench: &'static Bench) -> Result<()> {
 
 /// `helm --wait` accepts a suspended schedule, hibernation raises no Warning, and a refused uninstall deletes nothing.
 pub(crate) fn helm(bench: &'static Bench) -> Result<()> {
-    let (db, chart) = (Cluster { bench, name: "from-git" }, bench.path("charts/kvorum-cluster"));
+    let (db, chart) = (Cluster { bench, name: "from-git" }, bench.chart("kvorum-cluster"));
     let schedule = Resource::named(bench, SCHEDULE, db.name);
     let store = json!({ "persistentVolumeClaim": { "claimName": "unused" } });
     let upgrade = |suspend: bool, flag: &str| {

@@ -36,18 +36,14 @@ pub(crate) fn install_chart(bench: &Bench, chart: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Installs this checkout's operator. Also checks that the API server accepts install.yaml and the cluster chart.
+/// Installs this checkout's operator. Also checks that the API server accepts the cluster chart.
 pub(crate) fn install_current(bench: &Bench) -> Result<()> {
-    bench.run(Command::new(bench.path("manifests/render.sh")).arg("--check"))?;
-    let [operator, cluster] =
-        ["charts/kvorum-operator", "charts/kvorum-cluster"].map(|chart| bench.path(chart));
+    let [operator, cluster] = ["kvorum-operator", "kvorum-cluster"].map(|chart| bench.chart(chart));
     let cluster = cluster.to_string_lossy();
     bench.helm(&["lint", "--strict", &operator.to_string_lossy(), &cluster])?;
     check_unusual_values(bench, &operator.to_string_lossy(), "commonLabels")?;
     check_unusual_values(bench, &cluster, "labels")?;
     install_chart(bench, &operator)?;
-    let dry_run = ["apply", "--server-side", "--force-conflicts", "--dry-run=server", "--filename"];
-    bench.run(bench.tool("kubectl").args(dry_run).arg(bench.path("manifests/install.yaml")))?;
     let manifest = bench.helm(&["template", "by-chart", &cluster, "--namespace", NAMESPACE])?;
     bench.apply_dry(&manifest).map(drop)
 }

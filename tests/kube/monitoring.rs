@@ -70,7 +70,7 @@ fn lose_quorum(db: &Cluster, prometheus: &Prometheus) -> Result<()> {
 fn render(bench: &Bench) -> Result<Vec<Value>> {
     let mut helm = bench.tool("helm");
     helm.args(["template", "kvorum-operator", "--namespace", SYSTEM]);
-    helm.arg(bench.path("charts/kvorum-operator"));
+    helm.arg(bench.chart("kvorum-operator"));
     let yaml = bench.run(helm.arg("--values").arg(bench.path("tests/monitoring/values.yaml")))?;
     serde_yaml::Deserializer::from_str(&yaml).map(|document| Ok(Value::deserialize(document)?)).collect()
 }

@@ -200,7 +200,7 @@ pub(crate) fn broken_containers(bench: &'static Bench) -> Result<()> {
 
 /// `helm upgrade` keeps the size and the deletion protection unless the values set them.
 pub(crate) fn helm_scale(bench: &'static Bench) -> Result<()> {
-    let chart = bench.path("charts/kvorum-cluster");
+    let chart = bench.chart("kvorum-cluster");
     let db = Cluster { bench, name: "by-helm" };
     for mode in ["--server-side=true", "--server-side=false"] {
         let upgrade = |values: &str| {

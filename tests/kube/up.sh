@@ -51,8 +51,8 @@ main() {
 }
 
 check_machine() {
-  [[ -d /sys/fs/cgroup/memory ]] ||
-    fail "this machine has no cgroup v1 memory controller; the bench was only made for cgroup v1"
+  [[ -d /sys/fs/cgroup/memory ]] || grep -qsw memory /sys/fs/cgroup/cgroup.controllers ||
+    fail "/sys/fs/cgroup has no memory controller, which the kubelet needs"
 }
 
 check_programs() {
@@ -79,6 +79,11 @@ make_network() {
 # The kubelet wants its root cgroup made beforehand, in every hierarchy.
 make_cgroup() {
   local hierarchy setting
+  if [[ -f /sys/fs/cgroup/cgroup.controllers ]]; then
+    sed -E 's/[a-z_]+/+&/g' /sys/fs/cgroup/cgroup.controllers >/sys/fs/cgroup/cgroup.subtree_control
+    mkdir -p "/sys/fs/cgroup/kvorum-node-$1"
+    return
+  fi
   for hierarchy in /sys/fs/cgroup/*/; do
     mkdir -p "$hierarchy/kvorum-node-$1"
   done

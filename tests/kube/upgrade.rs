@@ -29,10 +29,11 @@ pub(crate) struct Old {
 
 impl Old {
     pub(crate) fn from_environment() -> Result<Self> {
-        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.2") {
+        match std::env::var("KVORUM_UPGRADE_FROM").as_deref().unwrap_or("0.3") {
             "0.1" => Ok(Self { name: "0.1", commit: "6b891b0", version: "0.1.0", level: 0 }),
             "0.2" => Ok(Self { name: "0.2", commit: "337d04c", version: "0.2.0", level: 1 }),
-            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1 or 0.2"),
+            "0.3" => Ok(Self { name: "0.3", commit: "630559b", version: "0.3.0", level: 2 }),
+            other => bail!("KVORUM_UPGRADE_FROM is {other:?}: use 0.1, 0.2 or 0.3"),
         }
     }
 }
@@ -72,7 +73,7 @@ fn upgrade_operator(stage: &Stage, old: Old) -> Result<()> {
     let (bench, before) = (stage.bench, stage.lives()?);
     let old_holder = operators::holder(bench)?;
     stage.unnoticed(|| {
-        install_chart(bench, &bench.path("charts/kvorum-operator"))?;
+        install_chart(bench, &bench.chart("kvorum-operator"))?;
         bench.wait("the new operator holds the Lease", STEP, || {
             let holder = operators::holder(bench)?;
             Ok(!holder.is_empty() && holder != old_holder)

@@ -1,4 +1,4 @@
-//! Checks that `make test-long` runs every scenario and exploration that CI skips.
+//! Checks that `make test-long`, the release check and the workflows run what CI skips.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +29,53 @@ fn every_exploration_part_is_run() {
     let modules = source.lines().filter_map(|line| line.strip_prefix("part!(")?.strip_suffix(" {"));
     let parts = modules.map(|module| format!("explore-{}", module.replace('_', "-")));
     assert_eq!(parts.collect::<BTreeSet<_>>(), make_variable("EXPLORE_PARTS"));
+}
+
+#[test]
+fn the_release_check_has_a_part_for_each_area_of_the_guarantees() {
+    let page = read("docs/guarantees.md");
+    let sections = page.split("\n## ").skip(1).filter(|section| section.contains("\n|---"));
+    let areas = sections.filter_map(|section| section.lines().next());
+    let expected: BTreeSet<_> = areas.map(|area| format!("guarantee-{}", area.to_lowercase())).collect();
+    let script = read("tests/release/parts.sh");
+    let (_, list) = script.split_once("\nparts=(").expect("the script lists the parts");
+    let parts = list.split_whitespace().take_while(|word| *word != ")");
+    assert_eq!(expected, parts.filter(|part| part.starts_with("guarantee-")).map(str::to_owned).collect());
+}
+
+#[test]
+fn the_release_check_resumes_and_fails_on_a_skipped_part() {
+    let output =
+        std::process::Command::new(root().join("tests/release/test.sh")).output().expect("it starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn workflows_run_only_make_targets() {
+    let makefile = read("Makefile");
+    for name in ["ci", "nightly", "release"] {
+        let workflow = read(&format!(".github/workflows/{name}.yaml"));
+        let workflow: serde_yaml::Value = serde_yaml::from_str(&workflow).expect("the workflow is YAML");
+        let jobs = workflow["jobs"].as_mapping().expect("the workflow has jobs").values();
+        let steps = jobs.flat_map(|job| job["steps"].as_sequence().expect("a job has steps"));
+        for command in steps.filter_map(|step| step["run"].as_str()) {
+            let rest =
+                command.trim_start_matches(r#"sudo --preserve-env env "PATH=$PATH" "#).strip_prefix("make ");
+            let target = rest.and_then(|rest| rest.split(' ').find(|word| !word.starts_with('-')));
+            let is_target = target.is_some_and(|target| makefile.contains(&format!("\n{target}:")));
+            assert!(is_target && !command.contains(['\n', ';', '&', '|']), "{name}.yaml runs: {command}");
+        }
+    }
+}
+
+/// A test that names the program of its own build would not test the release files.
+#[test]
+fn tests_locate_programs_in_one_place() {
+    let mut paths = Vec::new();
+    crate::source::collect(&root().join("tests"), &mut paths);
+    let variable = ["CARGO", "BIN", "EXE"].join("_");
+    paths.retain(|path| std::fs::read_to_string(path).is_ok_and(|text| text.contains(&variable)));
+    assert_eq!(paths, [root().join("tests/common/programs.rs")], "use programs::program in the others");
 }
 
 /// Without this, a change to the mutated lines would break `make test-long` unnoticed.

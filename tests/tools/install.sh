@@ -12,10 +12,13 @@
 #   install.sh convert      etcd 3.5, 3.6 and 3.7
 #   install.sh packages     helm, cargo-deb and rpmbuild (needs root if rpmbuild or jq is missing)
 #   install.sh push         helm and skopeo (needs root if skopeo or jq is missing)
-#   install.sh dist         both of the above, docker-registry and socat (needs root if a Debian package is missing)
+#   install.sh publish      the same, and cosign
+#   install.sh dist         all three of the above, docker-registry and socat (needs root if a Debian package is missing)
 #   install.sh qemu         QEMU's user-mode emulator (needs root if it is missing)
 #   install.sh kubeadm      kubeadm
-#   install.sh lint         shellcheck and cargo-deny
+#   install.sh lint         shellcheck, cargo-deny and actionlint
+#   install.sh mdbook       mdbook
+#   install.sh browser      Chromium and its WebDriver (needs root if they, curl or jq are missing)
 #   install.sh mutants      cargo-mutants
 #   install.sh faults       porcupine, clientv3-writer and strace (needs root if strace is missing)
 #   install.sh switch       etcd 3.7 and 3.5, the Kubernetes programs and switch-trial
@@ -26,7 +29,7 @@
 #   install.sh perf         Linux's perf (needs root if it is missing)
 #   install.sh cert-manager cert-manager's controllers and CRDs
 #   install.sh go           Go, if this machine's is missing or too old
-#   install.sh kvorum-0.2   the programs of Kvorum 0.2, for the upgrade tests; likewise kvorum-0.1
+#   install.sh kvorum-0.3   the programs of Kvorum 0.3, for the upgrade tests; likewise kvorum-0.1 and kvorum-0.2
 #
 # The last line of output is the directory that holds the programs. Each directory
 # beside this script is one part, built by its build.sh. A part is rebuilt only
@@ -41,7 +44,8 @@ main() {
   local wanted=${1:-all}
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
-    benchmark | perf | cert-manager | prometheus | go | kvorum-0.1 | kvorum-0.2) ;;
+    benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-3] | publish) ;;
+    mdbook | browser) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -57,8 +61,8 @@ main() {
   case $wanted in etcd | all) install_parts etcd etcd-3.5; install_optional discovery ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
   case $wanted in
-    all) install_seaweedfs; install_parts prometheus ;;
-    stores) need_programs curl npm; install_seaweedfs; install_parts azurite ;;
+    all) install_go_program seaweedfs; install_parts prometheus ;;
+    stores) need_programs curl npm; install_go_program seaweedfs; install_parts azurite ;;
     helm) install_parts addons ;;
     kube-clients) need_programs curl; install_parts etcd kube addons ;;
     switch) need_programs curl; install_parts etcd etcd-3.5 kube switch-trial ;;
@@ -66,13 +70,17 @@ main() {
     convert) install_parts etcd etcd-3.5 etcd-3.6 ;;
     packages) need_programs jq rpmbuild:rpm; install_parts addons cargo-deb ;;
     push) need_programs skopeo jq; install_parts addons ;;
+    publish) need_programs skopeo jq; install_parts addons; install_go_program cosign ;;
     dist)
       need_programs skopeo jq rpmbuild:rpm socat ip:iproute2
       install_parts addons registry cargo-deb
+      install_go_program cosign
       ;;
     qemu) need_programs qemu-aarch64:qemu-user ip:iproute2 ;;
     perf) need_programs perf:linux-perf ;;
     kubeadm) install_parts kubeadm ;;
+    mdbook) install_parts mdbook ;;
+    browser) need_programs chromium chromedriver:chromium-driver curl jq ;;
     faults) command -v strace >/dev/null || apt_install strace; install_parts porcupine clientv3-writer ;;
     conformance)
       need_programs curl ip:iproute2
@@ -88,7 +96,8 @@ main() {
       install_parts etcd patroni
       ;;
     go) need_go; echo "$(go env GOROOT)/bin"; return ;;
-    lint | mutants | benchmark | cert-manager | prometheus | kvorum-0.1 | kvorum-0.2) install_parts "$wanted" ;;
+    lint) install_parts lint; install_go_program actionlint ;;
+    mutants | benchmark | cert-manager | prometheus | kvorum-0.[1-3]) install_parts "$wanted" ;;
   esac
   echo "$cache/bin"
 }
@@ -101,10 +110,10 @@ install_parts() {
   done
 }
 
-# Its build.sh needs Go if conda-forge's build is not available.
-install_seaweedfs() {
-  [[ -d $(folder_of seaweedfs) ]] || need_go
-  install_parts seaweedfs
+# For a part whose build.sh needs Go only if conda-forge's build is not available.
+install_go_program() {
+  [[ -d $(folder_of "$1") ]] || need_go
+  install_parts "$1"
 }
 
 # Not every machine can install this part. Its test reports that it was skipped.

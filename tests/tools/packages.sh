@@ -36,3 +36,14 @@ cargo_install() {
   CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
     cargo install --quiet --locked --debug --version "$3" --root "$1" --target-dir "$1/build" "$2"
 }
+
+# conda_or_go DIRECTORY PROGRAM VERSION GO_PACKAGE: puts conda-forge's build of a Go program there, or else builds it.
+conda_or_go() {
+  local prefix=$1/conda
+  if conda_unpack "$prefix" "$2=$3"; then
+    cp "$prefix/bin/$2" "$1"
+  else
+    GOBIN=$1 go install "$4@v$3"
+  fi
+  rm -rf "$prefix"
+}

@@ -1,4 +1,4 @@
-//! Upgrades from the real Kvorum 0.1 and 0.2 programs, and rollbacks to them: `make test-long PART=upgrade`.
+//! Upgrades from the real programs of each release, and rollbacks to them: `make test-long PART=upgrade`.
 
 #[path = "../common/mod.rs"]
 #[expect(dead_code, reason = "shared with the other test binaries")]
@@ -53,3 +53,4 @@ macro_rules! release {
 
 release!(from_0_1, "0.1", 0);
 release!(from_0_2, "0.2", 1);
+release!(from_0_3, "0.3", 2);

@@ -1,0 +1,115 @@
+#!/usr/bin/env bash
+# Installs Kvorum on a new, empty Kubernetes with the commands that the manual shows. Needs root.
+#
+#   kubernetes.sh IMAGES manifest   README's commands, through a put and a scale
+#   kubernetes.sh IMAGES chart      the Helm commands of the install page, and a cluster from the cluster chart
+#
+# KVORUM_RELEASE_FILES   the commands find these release files in place of the checkout's manifest and charts
+source "$(dirname "$0")/../kube/lib.sh"
+source "$here/../../manifests/programs.sh"
+[[ $# == 2 && $2 =~ ^(manifest|chart)$ ]] || fail "usage: kubernetes.sh IMAGES manifest|chart"
+images=$(realpath "$1")
+work=$(mktemp -d)
+trap finish EXIT
+
+main() {
+  lay_out_files
+  "$here/up.sh" >/dev/null
+  "$here/images.sh" "$images"/kvorum{,-operator}.tar
+  local found
+  found=$(kubectl get crds,validatingadmissionpolicies,clusterroles,namespaces --output name)
+  ! grep kvorum <<<"$found" || fail "the new Kubernetes already has parts of Kvorum"
+  "install_$1"
+  "$here/down.sh" >/dev/null
+  echo "ok: the $1 installs on an empty Kubernetes, and its cluster serves, scales and outlives the operator"
+}
+
+finish() {
+  local status=$?
+  rm -rf "$work"
+  ((status != 0)) && [[ -e $state/kubeconfig ]] || return 0
+  set +e
+  kubectl get kvorum --output yaml
+  kubectl get pods,events --all-namespaces --output wide | tail -n 60
+  say "FAILED; Kubernetes is still running, and 'make kube-down' removes it"
+}
+
+lay_out_files() {
+  local chart
+  mkdir "$work/manifests"
+  cp -R "$root/manifests/samples" "$work/manifests"
+  if [[ -z ${KVORUM_RELEASE_FILES:-} ]]; then
+    ln -s "$root/manifests/install.yaml" "$work/manifests"
+    ln -s "$root/charts" "$work"
+    return
+  fi
+  cp "$KVORUM_RELEASE_FILES/install.yaml" "$work/manifests"
+  mkdir "$work/charts"
+  for chart in "$root"/charts/*; do
+    cp "$KVORUM_RELEASE_FILES/${chart##*/}-$version.tgz" "$work"
+    tar -xzf "$work/${chart##*/}-$version.tgz" --directory "$work/charts"
+  done
+}
+
+# commands PAGE HEADING: prints the first sh block of that section.
+commands() {
+  awk -v heading="## $2" '
+    code && /^```/ { exit }
+    code { print; found = 1; next }
+    /^## / { on = $0 == heading }
+    on && $0 == "```sh" { code = 1 }
+    END { exit !found }' "$root/$1" || fail "$1 has no commands under '$2'"
+}
+
+# Runs a script as a user whose kubeconfig selects the new Kubernetes.
+as_user() {
+  (cd "$work" && env --ignore-environment "PATH=$tools:$PATH" "HOME=$work" "KUBECONFIG=$state/kubeconfig" \
+    bash -euxo pipefail -c "$1")
+}
+
+follow() {
+  local script
+  script=$(commands "$1" "$2")
+  as_user "$script"
+}
+
+# check_cluster NAME MEMBERS
+check_cluster() {
+  local pods pod
+  mapfile -t pods < <(kubectl get pods --selector "kvorum.dev/cluster=$1" --output name)
+  [[ ${#pods[@]} == "$2" ]] || fail "$1 has the Pods '${pods[*]}', but should have $2"
+  for pod in "${pods[@]}"; do
+    [[ $(kubectl exec "$pod" -- kvorumctl get greeting --print-value-only) == hello ]] || fail "$pod lacks the put"
+  done
+}
+
+install_manifest() {
+  follow README.md "On Kubernetes"
+  check_cluster three-members 5
+  # Applying the same file again must neither conflict nor restart anything.
+  local before
+  before=$(kubectl get pods --all-namespaces --output 'jsonpath={..metadata.uid}')
+  follow docs/start/install.md "Install with kubectl"
+  [[ $(kubectl get pods --all-namespaces --output 'jsonpath={..metadata.uid}') == "$before" ]] ||
+    fail "the second apply replaced Pods"
+  kubectl patch kvc/three-members --type merge --patch '{"spec": {"deletionProtection": true}}'
+  [[ $(kubectl delete kvc/three-members --dry-run=server 2>&1) == *"spec.deletionProtection"* ]] ||
+    fail "the admission policy does not protect the cluster"
+  as_user "$(commands docs/start/install.md Uninstall | grep '^kubectl')"
+  check_cluster three-members 5
+}
+
+install_chart() {
+  follow docs/start/install.md "Install with Helm"
+  as_user '
+    helm install db charts/kvorum-cluster
+    kubectl wait --for=condition=Ready kvc/db --timeout=5m
+    kubectl exec svc/db-client -- kvorumctl put greeting hello
+    helm upgrade db charts/kvorum-cluster --set replicas=5
+    kubectl wait --for=condition=Ready kvc/db --timeout=5m'
+  check_cluster db 5
+  as_user "$(commands docs/start/install.md Uninstall | grep '^helm')"
+  check_cluster db 5
+}
+
+main "$2"
