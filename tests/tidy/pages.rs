@@ -1,4 +1,4 @@
-//! Checks the manual: runbooks can be found by symptom, and links and source paths resolve.
+//! Checks the manual: every page is listed, runbooks can be found by symptom, tables are complete, and links resolve.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,8 @@ fn all_pages() -> Vec<PathBuf> {
     let entries = fs::read_dir(root().join("docs")).expect("the directory exists").flatten();
     let sections = entries.filter(|entry| entry.path().is_dir());
     let sections = sections.flat_map(|entry| pages_in(&format!("docs/{}", entry.file_name().display())));
-    ["", "docs", "tests/kube"].into_iter().flat_map(pages_in).chain(sections).collect()
+    let others = ["", "docs", "tests/kube", "charts/kvorum-operator", "charts/kvorum-cluster"];
+    others.into_iter().flat_map(pages_in).chain(sections).collect()
 }
 
 /// Returns the text outside fenced code blocks.
@@ -57,7 +58,8 @@ fn each_runbook_starts_with_its_symptom_and_is_indexed() {
     for page in pages_in("docs/operations").into_iter().filter(|page| *page != index) {
         let text = read(&page);
         let first = text.split("\n\n").nth(1).unwrap_or_default();
-        let has_symptom = ["`kubectl get kvc`", "`kubectl get kvbs`"].iter().any(|get| first.contains(get));
+        let sources = ["`kubectl get kvc`", "`kubectl get kvbs`", "`/kvorum/state`"];
+        let has_symptom = sources.iter().any(|source| first.contains(source));
         assert!(has_symptom, "{} starts with: {first}", page.display());
         assert!(links.iter().any(|link| page.ends_with(link)), "{} is not in the index", page.display());
     }
@@ -73,6 +75,65 @@ fn the_runbook_index_covers_each_phase() {
     let index = read(&root().join("docs/operations/README.md"));
     let missing: Vec<_> = phases.iter().filter(|phase| !index.contains(&format!("`{phase}`"))).collect();
     assert!(missing.is_empty(), "docs/operations/README.md does not mention {missing:?}");
+}
+
+#[test]
+fn the_summary_lists_every_page() {
+    let summary = root().join("docs/SUMMARY.md");
+    let canonical = |page: PathBuf| page.canonicalize().unwrap_or(page);
+    let links = relative_links(&read(&summary));
+    let listed: Vec<_> = links.iter().map(|link| canonical(summary.with_file_name(link))).collect();
+    let pages = all_pages().into_iter().filter(|page| *page != summary).map(canonical);
+    let missing: Vec<_> = pages.filter(|page| !listed.contains(page)).collect();
+    assert!(missing.is_empty(), "docs/SUMMARY.md does not list {missing:#?}");
+}
+
+/// Returns the names of an enum's variants, from a source file that rustfmt has formatted.
+fn variants(file: &str, name: &str) -> Vec<String> {
+    let source = read(&root().join(file));
+    let (_, rest) = source.split_once(&format!("pub enum {name} {{")).expect("the file has the enum");
+    let lines = rest.lines().take_while(|line| *line != "}");
+    let names = lines.filter_map(|line| line.trim().strip_suffix(','));
+    let names: Vec<_> =
+        names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect();
+    assert!(!names.is_empty(), "{name} has no variants");
+    names
+}
+
+fn assert_mentioned(names: &[String], pages: &[&str]) {
+    let text: String = pages.iter().map(|page| read(&root().join(page))).collect();
+    let missing: Vec<_> = names.iter().filter(|name| !text.contains(&format!("`{name}`"))).collect();
+    assert!(missing.is_empty(), "{missing:?} are missing from {pages:?}");
+}
+
+#[test]
+fn each_condition_and_server_reason_code_is_explained() {
+    let conditions = variants("src/operator/api/condition.rs", "ConditionType");
+    assert_mentioned(&conditions, &["docs/start/concepts.md"]);
+    let codes = variants("src/shared/core/reason.rs", "ReasonCode");
+    assert_mentioned(&codes, &["docs/operations/member-refuses.md", "docs/reference/reasons.md"]);
+}
+
+#[test]
+fn each_spec_field_says_how_a_change_is_applied() {
+    let crd = serde_json::to_value(kvorum::api::crds().remove(0)).expect("the CRD serializes");
+    let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    let page = read(&root().join("docs/operator/rolling-update.md"));
+    let (_, table) = page.split_once("## How each field is applied").expect("the page has the section");
+    let table = table.split("\n## ").next().unwrap_or_default();
+    for field in spec["properties"].as_object().expect("the spec has fields").keys() {
+        let is_listed = ['`', '.'].iter().any(|end| table.contains(&format!("`{field}{end}")));
+        assert!(is_listed, "docs/operator/rolling-update.md does not list spec.{field}");
+    }
+}
+
+#[test]
+fn each_decision_is_indexed() {
+    let index = root().join("docs/decisions/README.md");
+    let links = relative_links(&read(&index));
+    for page in pages_in("docs/decisions").into_iter().filter(|page| *page != index) {
+        assert!(links.iter().any(|link| page.ends_with(link)), "{} is not in the index", page.display());
+    }
 }
 
 #[test]
@@ -129,15 +190,27 @@ fn each_alert_has_a_runbook_and_a_promtool_test() {
     assert_eq!(names, text.lines().filter_map(|line| line.strip_prefix("### ")).collect::<Vec<_>>());
 }
 
+/// Returns the rows of a section's table, without its header.
+fn table_rows(section: &str) -> impl Iterator<Item = &str> {
+    section.lines().filter(|line| line.starts_with("| ")).skip(1)
+}
+
+/// The release check runs one trial for each of these sections.
+#[test]
+fn the_guarantees_have_one_table_for_each_area() {
+    let page = read(&root().join("docs/guarantees.md"));
+    let sections = page.split("\n## ").filter(|section| table_rows(section).next().is_some());
+    let areas: Vec<_> = sections.filter_map(|section| section.lines().next()).collect();
+    assert_eq!(areas, ["Data", "Backups", "Availability", "Access", "Moving", "Operators"]);
+}
+
 #[test]
 fn each_guarantee_names_tests_that_exist() {
     let mut paths = Vec::new();
     ["src", "tests"].iter().for_each(|directory| collect(&root().join(directory), &mut paths));
     let sources: String = paths.iter().map(|path| read(path)).collect();
     let page = read(&root().join("docs/guarantees.md"));
-    let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
-    assert!(!rows.is_empty());
-    for row in rows {
+    for row in page.split("\n## ").flat_map(table_rows) {
         let cell = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();
         let names: Vec<_> = cell.split('`').skip(1).step_by(2).collect();
         assert!(!names.is_empty(), "no test checks: {row}");
