@@ -1,0 +1,155 @@
+#!/usr/bin/env bash
+# Reads the built manual in headless Chromium, through WebDriver, and saves screenshots of its pictures.
+#
+#   browser.sh SITE SCREENSHOTS
+set -euo pipefail
+
+site=$(realpath "${1:?usage: browser.sh SITE SCREENSHOTS}")
+screenshots=${2:?usage: browser.sh SITE SCREENSHOTS}
+work=$(mktemp -d)
+
+main() {
+  mkdir -p "$screenshots"
+  check_link_checker
+  start_browser
+  check_sidebar
+  check_search
+  check_redirects
+  check_repository_files
+  check_wide_tables
+  check_pictures light
+  check_pictures navy
+  echo "The manual works in Chromium. Screenshots are in $screenshots"
+}
+
+check_link_checker() {
+  mkdir -p "$work/site/a"
+  echo '<h1 id="top"><a href="#top">x</a></h1> <a href="a/b.html">x</a> <a href="https://example.com">x</a>' >"$work/site/index.html"
+  echo '<a href="../index.html#top">x</a> <a href="../index.html#gone">x</a> <img src="gone.svg">' >"$work/site/a/b.html"
+  if "$(dirname "$0")/links.sh" "$work/site" >"$work/links"; then fail "links.sh accepts broken links"; fi
+  grep -qx '5 links checked, 2 broken' "$work/links" || fail "links.sh reports: $(cat "$work/links")"
+}
+
+check_sidebar() {
+  open index.html
+  expect "the sidebar groups the pages by reader" \
+    "[...document.querySelectorAll('.sidebar .part-title')].some(title => title.textContent == 'On call')"
+  click '.sidebar a[href$="operations/README.html"]'
+  click '.sidebar a[href$="slow-cluster.html"]'
+  expect "the sidebar opens a runbook" "document.querySelector('main h1').textContent == 'The cluster is slow'"
+  screenshot sidebar
+}
+
+check_search() {
+  open docs/README.html
+  click '#mdbook-search-toggle'
+  call "element/$(element '#mdbook-searchbar')/value" '{"text": "DiscoveryDenied"}' >/dev/null
+  expect "the search finds a reason code" "document.querySelector('#mdbook-searchresults a[href*=\"member-refuses\"]')"
+  screenshot search
+  click '#mdbook-searchresults a[href*="member-refuses"]'
+  expect "a result opens its page" "location.pathname.endsWith('/member-refuses.html') && document.querySelector('mark')"
+}
+
+check_redirects() {
+  open docs/backup.html#suspect-backups
+  expect "a path of 0.3 redirects with its heading" "location.href.endsWith('/docs/operator/backup.html#suspect-backups')"
+  open docs/monitoring.html#kvorumquorumlost
+  expect "an alert's heading exists" "document.querySelector('h3:target')"
+}
+
+check_repository_files() {
+  open docs/operator/production.html
+  click 'main a[href*="production.yaml"]'
+  expect "a manifest is shown as text" "document.body.textContent.includes('kind: KvorumCluster') && !document.querySelector('main')"
+}
+
+check_wide_tables() {
+  local width page
+  for width in 500 1400; do
+    call window/rect "{\"width\": $width, \"height\": 1000}" >/dev/null
+    for page in guarantees reference/configuration benchmarks move/README; do
+      open "docs/$page.html"
+      expect "the tables of $page fit or scroll at $width pixels" "
+        [...document.querySelectorAll('main table')].every(table =>
+          table.parentElement.getBoundingClientRect().right <= innerWidth &&
+          (table.offsetWidth <= table.parentElement.clientWidth || getComputedStyle(table.parentElement).overflowX == 'auto'))"
+      run "document.querySelector('main table').scrollIntoView({block: 'center'})" >/dev/null
+      screenshot "table-${page//\//-}-$width"
+    done
+  done
+}
+
+# check_pictures THEME: every picture is on a page, loads, and follows the theme.
+check_pictures() {
+  local theme=$1 picture name page scheme=light
+  [[ $theme == light ]] || scheme=dark
+  for picture in "$(dirname "$0")"/../../docs/pictures/*.svg; do
+    name=$(basename "$picture" .svg)
+    page=$(cd "$site" && grep -rl --include='*.html' "pictures/$name.svg" . | sed -n 1p) || fail "no page shows $picture"
+    open "$page"
+    click '#mdbook-theme-toggle'
+    click "#mdbook-theme-$theme"
+    expect "$name.svg loads in the $scheme theme" "
+      (image => image.naturalWidth > 0 && getComputedStyle(image).colorScheme == '$scheme')(document.querySelector('img[src\$=\"/$name.svg\"]'))"
+    call "element/$(element "img[src\$=\"/$name.svg\"]")/screenshot" | jq -r . | base64 -d >"$screenshots/$name-$scheme.png"
+  done
+}
+
+start_browser() {
+  local port='' options _
+  chromedriver --port=0 >"$work/driver.log" 2>&1 &
+  driver=$!
+  for _ in {1..300}; do
+    port=$(sed -n 's/.*started successfully on port \([0-9]*\).*/\1/p' "$work/driver.log")
+    [[ -z $port ]] || break
+    sleep 0.1
+  done
+  [[ -n $port ]] || fail "chromedriver did not start: $(cat "$work/driver.log")"
+  options="--headless --disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update"
+  options+=" --disable-sync --window-size=1400,1000 --user-data-dir=$work/profile"
+  # Chromium's sandbox does not start as root.
+  [[ $(id -u) != 0 ]] || options+=" --no-sandbox"
+  url=http://127.0.0.1:$port
+  session=$(call session "$(jq -n --arg binary "$(command -v chromium)" --arg options "$options" \
+    '{capabilities: {alwaysMatch: {timeouts: {implicit: 20000},
+      "goog:chromeOptions": {binary: $binary, args: ($options | split(" "))}}}}')" | jq -r .sessionId)
+  url+=/session/$session
+}
+
+stop_browser() {
+  [[ -z ${session:-} ]] || curl --silent --noproxy '*' --request DELETE "$url" >/dev/null || true
+  [[ -z ${driver:-} ]] || kill "$driver" || true
+  rm -rf "$work"
+}
+
+# call COMMAND [BODY]: sends a WebDriver command, and prints its result as JSON.
+call() {
+  local response
+  response=$(curl --silent --show-error --noproxy '*' --max-time 120 --fail-with-body ${2:+--data "$2"} "$url/$1") ||
+    fail "$1 ${2:-}: ${response:0:400}"
+  jq -c .value <<<"$response"
+}
+
+open() { call url "$(jq -n --arg url "file://$site/$1" '{$url}')" >/dev/null; }
+run() { call execute/sync "$(jq -n --arg script "$1" '{$script, args: []}')"; }
+element() { call element "$(jq -n --arg value "$1" '{using: "css selector", $value}')" | jq -r '.[]'; }
+click() { call "element/$(element "$1")/click" '{}' >/dev/null; }
+screenshot() { call screenshot | jq -r . | base64 -d >"$screenshots/$1.png"; }
+
+# expect DESCRIPTION EXPRESSION: waits until the JavaScript expression is true on the page.
+expect() {
+  local deadline=$((SECONDS + 30))
+  until [[ $(run "return Boolean($2)") == true ]]; do
+    ((SECONDS < deadline)) || fail "expected that $1"
+    sleep 0.2
+  done
+  echo "ok: $1"
+}
+
+fail() {
+  echo "tests/docs/browser.sh: $*" >&2
+  exit 1
+}
+
+trap stop_browser EXIT
+main
