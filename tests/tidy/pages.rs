@@ -20,8 +20,9 @@ fn all_pages() -> Vec<PathBuf> {
     let entries = fs::read_dir(root().join("docs")).expect("the directory exists").flatten();
     let sections = entries.filter(|entry| entry.path().is_dir());
     let sections = sections.flat_map(|entry| pages_in(&format!("docs/{}", entry.file_name().display())));
-    let others = ["", "docs", "tests/kube", "charts/kvorum-operator", "charts/kvorum-cluster"];
-    others.into_iter().flat_map(pages_in).chain(sections).collect()
+    let charts =
+        ["operator", "cluster", "etcd"].map(|chart| root().join(format!("charts/kvorum-{chart}/README.md")));
+    ["", "docs", "tests/kube"].into_iter().flat_map(pages_in).chain(sections).chain(charts).collect()
 }
 
 /// Returns the text outside fenced code blocks.
