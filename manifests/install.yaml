@@ -8,6 +8,7 @@ metadata:
   labels:
     pod-security.kubernetes.io/enforce: restricted
 ---
+# Source: kvorum-operator/templates/serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -18,15 +19,16 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 automountServiceAccountToken: true
 
 ---
+# Source: kvorum-operator/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: kvorumbackups.kvorum.dev
 spec:
   group: kvorum.dev
@@ -70,17 +72,19 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One verified backup of a KvorumCluster. Deleting this resource does not delete the stored backup.
+        description: One verified backup of a KvorumCluster. Deleting this resource
+          does not delete the stored backup.
         properties:
           spec:
             description: What to back up, and where to store it.
             properties:
               backoffLimit:
                 default: 3
-                description: Number of retries after a failed attempt. The delay starts at 10 seconds and doubles, up to 320 seconds. Defaults to 3.
+                description: Number of retries after a failed attempt. The delay starts
+                  at 10 seconds and doubles, up to 320 seconds. Defaults to 3.
                 format: int32
-                maximum: 20.0
-                minimum: 0.0
+                maximum: 20
+                minimum: 0
                 type: integer
               clusterName:
                 description: Name of the KvorumCluster in the same namespace. Immutable.
@@ -92,7 +96,8 @@ spec:
                 - message: spec.clusterName is immutable; create another KvorumBackup
                   rule: self == oldSelf
               pod:
-                description: Settings for the backup Pod. A change replaces a Pod that has not started yet.
+                description: Settings for the backup Pod. A change replaces a Pod
+                  that has not started yet.
                 properties:
                   affinity:
                     description: Scheduling affinity of the Pod.
@@ -140,8 +145,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - preference
@@ -263,8 +268,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -411,8 +416,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -497,50 +502,80 @@ spec:
                   env:
                     description: Extra environment variables, such as `HTTPS_PROXY`.
                     items:
-                      description: EnvVar represents an environment variable present in a Container.
+                      description: EnvVar represents an environment variable present
+                        in a Container.
                       properties:
                         name:
-                          description: Name of the environment variable. May consist of any printable ASCII characters except '='.
+                          description: Name of the environment variable. May consist
+                            of any printable ASCII characters except '='.
                           type: string
                         value:
-                          description: 'Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables. If a variable cannot be resolved, the reference in the input string will be unchanged. Double $$ are reduced to a single $, which allows for escaping the $(VAR_NAME) syntax: i.e. "$$(VAR_NAME)" will produce the string literal "$(VAR_NAME)". Escaped references will never be expanded, regardless of whether the variable exists or not. Defaults to "".'
+                          description: 'Variable references $(VAR_NAME) are expanded
+                            using the previously defined environment variables in
+                            the container and any service environment variables. If
+                            a variable cannot be resolved, the reference in the input
+                            string will be unchanged. Double $$ are reduced to a single
+                            $, which allows for escaping the $(VAR_NAME) syntax: i.e.
+                            "$$(VAR_NAME)" will produce the string literal "$(VAR_NAME)".
+                            Escaped references will never be expanded, regardless
+                            of whether the variable exists or not. Defaults to "".'
                           type: string
                         valueFrom:
-                          description: Source for the environment variable's value. Cannot be used if value is not empty.
+                          description: Source for the environment variable's value.
+                            Cannot be used if value is not empty.
                           properties:
                             configMapKeyRef:
                               description: Selects a key of a ConfigMap.
                               properties:
                                 key:
-                                  description: The key to select from the ConfigMap's Data field. Keys in the BinaryData field are not currently propagated to container env vars.
+                                  description: The key to select from the ConfigMap's
+                                    Data field. Keys in the BinaryData field are not
+                                    currently propagated to container env vars.
                                   type: string
                                 name:
-                                  description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                                  description: 'Name of the referent. This field is
+                                    effectively required, but due to backwards compatibility
+                                    is allowed to be empty. Instances of this type
+                                    with an empty value here are almost certainly
+                                    wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                                   type: string
                                 optional:
-                                  description: Specify whether the ConfigMap or its key must be defined
+                                  description: Specify whether the ConfigMap or its
+                                    key must be defined
                                   type: boolean
                               required:
                               - key
                               - name
                               type: object
                             fieldRef:
-                              description: 'Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels[''<KEY>'']`, `metadata.annotations[''<KEY>'']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.'
+                              description: 'Selects a field of the pod: supports metadata.name,
+                                metadata.namespace, `metadata.labels[''<KEY>'']`,
+                                `metadata.annotations[''<KEY>'']`, spec.nodeName,
+                                spec.serviceAccountName, status.hostIP, status.podIP,
+                                status.podIPs.'
                               properties:
                                 apiVersion:
-                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  description: Version of the schema the FieldPath
+                                    is written in terms of, defaults to "v1".
                                   type: string
                                 fieldPath:
-                                  description: Path of the field to select in the specified API version.
+                                  description: Path of the field to select in the
+                                    specified API version.
                                   type: string
                               required:
                               - fieldPath
                               type: object
                             fileKeyRef:
-                              description: FileKeyRef selects a key of the env file. Requires the EnvFiles feature gate to be enabled.
+                              description: FileKeyRef selects a key of the env file.
+                                Requires the EnvFiles feature gate to be enabled.
                               properties:
                                 key:
-                                  description: The key within the env file. An invalid key will prevent the pod from starting. The keys defined within a source may consist of any printable ASCII characters except '='. During Alpha stage of the EnvFiles feature gate, the key size is limited to 128 characters.
+                                  description: The key within the env file. An invalid
+                                    key will prevent the pod from starting. The keys
+                                    defined within a source may consist of any printable
+                                    ASCII characters except '='. During Alpha stage
+                                    of the EnvFiles feature gate, the key size is
+                                    limited to 128 characters.
                                   type: string
                                 optional:
                                   description: |-
@@ -549,10 +584,13 @@ spec:
                                     If optional is set to false and the specified key does not exist, an error will be returned during Pod creation.
                                   type: boolean
                                 path:
-                                  description: The path within the volume from which to select the file. Must be relative and may not contain the '..' path or start with '..'.
+                                  description: The path within the volume from which
+                                    to select the file. Must be relative and may not
+                                    contain the '..' path or start with '..'.
                                   type: string
                                 volumeName:
-                                  description: The name of the volume mount containing the env file.
+                                  description: The name of the volume mount containing
+                                    the env file.
                                   type: string
                               required:
                               - key
@@ -560,13 +598,18 @@ spec:
                               - volumeName
                               type: object
                             resourceFieldRef:
-                              description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.'
+                              description: 'Selects a resource of the container: only
+                                resources limits and requests (limits.cpu, limits.memory,
+                                limits.ephemeral-storage, requests.cpu, requests.memory
+                                and requests.ephemeral-storage) are currently supported.'
                               properties:
                                 containerName:
-                                  description: 'Container name: required for volumes, optional for env vars'
+                                  description: 'Container name: required for volumes,
+                                    optional for env vars'
                                   type: string
                                 divisor:
-                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  description: Specifies the output format of the
+                                    exposed resources, defaults to "1"
                                   nullable: true
                                   x-kubernetes-int-or-string: true
                                 resource:
@@ -576,16 +619,23 @@ spec:
                               - resource
                               type: object
                             secretKeyRef:
-                              description: Selects a key of a secret in the pod's namespace
+                              description: Selects a key of a secret in the pod's
+                                namespace
                               properties:
                                 key:
-                                  description: The key of the secret to select from.  Must be a valid secret key.
+                                  description: The key of the secret to select from.  Must
+                                    be a valid secret key.
                                   type: string
                                 name:
-                                  description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                                  description: 'Name of the referent. This field is
+                                    effectively required, but due to backwards compatibility
+                                    is allowed to be empty. Instances of this type
+                                    with an empty value here are almost certainly
+                                    wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                                   type: string
                                 optional:
-                                  description: Specify whether the Secret or its key must be defined
+                                  description: Specify whether the Secret or its key
+                                    must be defined
                                   type: boolean
                               required:
                               - key
@@ -598,7 +648,8 @@ spec:
                     maxItems: 32
                     type: array
                   image:
-                    description: Container image with `kvorumctl`. Defaults to the image of the cluster's members.
+                    description: Container image with `kvorumctl`. Defaults to the
+                      image of the cluster's members.
                     maxLength: 512
                     minLength: 1
                     nullable: true
@@ -606,13 +657,15 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Extra Pod labels. The operator's labels take precedence, and labels under `kvorum.dev/` are ignored.
+                    description: Extra Pod labels. The operator's labels take precedence,
+                      and labels under `kvorum.dev/` are ignored.
                     maxProperties: 32
                     type: object
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a node must have to run the Pod. Defaults to the cluster's node selector.
+                    description: Labels that a node must have to run the Pod. Defaults
+                      to the cluster's node selector.
                     maxProperties: 32
                     type: object
                   priorityClassName:
@@ -622,7 +675,8 @@ spec:
                     nullable: true
                     type: string
                   resources:
-                    description: CPU and memory requests and limits. Defaults to requests of `50m` and `128Mi`, without limits.
+                    description: CPU and memory requests and limits. Defaults to requests
+                      of `50m` and `128Mi`, without limits.
                     nullable: true
                     properties:
                       claims:
@@ -636,10 +690,16 @@ spec:
                           description: ResourceClaim references one entry in PodSpec.ResourceClaims.
                           properties:
                             name:
-                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                              description: Name must match the name of one entry in
+                                pod.spec.resourceClaims of the Pod where this field
+                                is used. It makes that resource available inside a
+                                container.
                               type: string
                             request:
-                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                              description: Request is the name chosen for a request
+                                in the referenced claim. If empty, everything from
+                                the claim is made available, otherwise only the result
+                                of this request.
                               type: string
                           required:
                           - name
@@ -647,73 +707,190 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           x-kubernetes-int-or-string: true
-                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'Limits describes the maximum amount of compute
+                          resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           x-kubernetes-int-or-string: true
-                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'Requests describes the minimum amount of compute
+                          resources required. If Requests is omitted for a container,
+                          it defaults to Limits if that is explicitly specified, otherwise
+                          to an implementation-defined value. Requests cannot exceed
+                          Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                     type: object
                   serviceAccountName:
-                    description: ServiceAccount of the Pod, for workload identity. Defaults to that of the cluster's members. Its Kubernetes API token is never mounted.
+                    description: ServiceAccount of the Pod, for workload identity.
+                      Defaults to that of the cluster's members. Its Kubernetes API
+                      token is never mounted.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   tolerations:
-                    description: Node taints that the Pod tolerates. Defaults to the cluster's tolerations.
+                    description: Node taints that the Pod tolerates. Defaults to the
+                      cluster's tolerations.
                     items:
-                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
+                      description: The pod this Toleration is attached to tolerates
+                        any taint that matches the triple <key,value,effect> using
+                        the matching operator <operator>.
                       properties:
                         effect:
-                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          description: Effect indicates the taint effect to match.
+                            Empty means match all taint effects. When specified, allowed
+                            values are NoSchedule, PreferNoSchedule and NoExecute.
                           type: string
                         key:
-                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                          description: Key is the taint key that the toleration applies
+                            to. Empty means match all taint keys. If the key is empty,
+                            operator must be Exists; this combination means to match
+                            all values and all keys.
                           type: string
                         operator:
-                          description: Operator represents a key's relationship to the value. Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category. Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
+                          description: Operator represents a key's relationship to
+                            the value. Valid operators are Exists, Equal, Lt, and
+                            Gt. Defaults to Equal. Exists is equivalent to wildcard
+                            for value, so that a pod can tolerate all taints of a
+                            particular category. Lt and Gt perform numeric comparisons
+                            (requires feature gate TaintTolerationComparisonOperators).
                           type: string
                         tolerationSeconds:
-                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
+                          description: TolerationSeconds represents the period of
+                            time the toleration (which must be of effect NoExecute,
+                            otherwise this field is ignored) tolerates the taint.
+                            By default, it is not set, which means tolerate the taint
+                            forever (do not evict). Zero and negative values will
+                            be treated as 0 (evict immediately) by the system.
                           format: int64
                           type: integer
                         value:
-                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
+                          description: Value is the taint value the toleration matches
+                            to. If the operator is Exists, the value should be empty,
+                            otherwise just a regular string.
                           type: string
                       type: object
                     maxItems: 32
                     type: array
                 type: object
               retention:
-                description: Retention to apply to the backups of `scheduleName` after this one is verified. Set by the schedule.
+                description: Retention to apply to the backups of `scheduleName` after
+                  this one is verified. Set by the schedule.
                 nullable: true
                 properties:
                   keepLast:
-                    description: Number of most recent backups to keep, regardless of `maxAge`.
+                    description: Number of most recent backups to keep, regardless
+                      of `maxAge`.
                     format: int32
-                    maximum: 10000.0
-                    minimum: 1.0
+                    maximum: 10000
+                    minimum: 1
                     nullable: true
                     type: integer
                   maxAge:
-                    description: 'Period to keep restorable, regardless of `keepLast`, in minutes, hours or days: `90m`, `36h` or `30d`.'
+                    description: 'Period to keep restorable, regardless of `keepLast`,
+                      in minutes, hours or days: `90m`, `36h` or `30d`.'
                     maxLength: 16
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.retention.maxAge is '' + self + '': must be 1 to 99999 minutes, hours or days, such as 36h or 30d'''
+                    - messageExpression: '''spec.retention.maxAge is '' + self + '':
+                        must be 1 to 99999 minutes, hours or days, such as 36h or
+                        30d'''
                       rule: self.matches('^[1-9][0-9]{0,4}[mhd]$')
                 type: object
                 x-kubernetes-validations:
-                - message: 'spec.retention is empty: set keepLast or maxAge, or remove it to keep all backups'
+                - message: 'spec.retention is empty: set keepLast or maxAge, or remove
+                    it to keep all backups'
                   rule: has(self.keepLast) || has(self.maxAge)
               scheduleName:
-                description: Schedule whose retention may delete the stored backup. Set by the schedule. A backup without it is never deleted from the store.
+                description: Schedule whose retention may delete the stored backup.
+                  Set by the schedule. A backup without it is never deleted from the
+                  store.
                 maxLength: 63
                 minLength: 1
                 nullable: true
@@ -723,31 +900,37 @@ spec:
                 description: Where to store the backup. Immutable.
                 properties:
                   caSecret:
-                    description: Secret whose `ca.crt` verifies the endpoint. Defaults to the public root certificates.
+                    description: Secret whose `ca.crt` verifies the endpoint. Defaults
+                      to the public root certificates.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   credentialsSecret:
-                    description: 'Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
+                    description: 'Secret whose keys become environment variables:
+                      `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`,
+                      or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   encryption:
-                    description: S3 server-side encryption of new objects. Defaults to the bucket's setting.
+                    description: S3 server-side encryption of new objects. Defaults
+                      to the bucket's setting.
                     nullable: true
                     properties:
                       kmsKeyId:
-                        description: ID or ARN of the KMS key. Defaults to the account's key for S3.
+                        description: ID or ARN of the KMS key. Defaults to the account's
+                          key for S3.
                         maxLength: 2048
                         minLength: 1
                         nullable: true
                         type: string
                       type:
-                        description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                        description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS`
+                          uses a KMS key (SSE-KMS).'
                         enum:
                         - AES256
                         - KMS
@@ -756,102 +939,126 @@ spec:
                     - type
                     type: object
                     x-kubernetes-validations:
-                    - message: store.encryption.kmsKeyId requires type KMS; change the type or remove the key
+                    - message: store.encryption.kmsKeyId requires type KMS; change
+                        the type or remove the key
                       rule: '!has(self.kmsKeyId) || self.type == ''KMS'''
                   endpoint:
-                    description: URL of a compatible or private service, such as `https://s3.example.com:9000`. Defaults to the cloud provider's endpoint.
+                    description: URL of a compatible or private service, such as `https://s3.example.com:9000`.
+                      Defaults to the cloud provider's endpoint.
                     maxLength: 1024
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: store.endpoint must be http[s]://HOST[:PORT][/PATH], without credentials or a query
+                    - message: store.endpoint must be http[s]://HOST[:PORT][/PATH],
+                        without credentials or a query
                       rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
                   persistentVolumeClaim:
-                    description: Existing PVC in the same namespace to use instead of an object store.
+                    description: Existing PVC in the same namespace to use instead
+                      of an object store.
                     nullable: true
                     properties:
                       claimName:
-                        description: Name of the PVC. The operator never creates or deletes it.
+                        description: Name of the PVC. The operator never creates or
+                          deletes it.
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
                       path:
-                        description: Relative path in the volume, such as `prod/db`. Defaults to the volume's root.
+                        description: Relative path in the volume, such as `prod/db`.
+                          Defaults to the volume's root.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''store.persistentVolumeClaim.path is '' + self + '': must be a relative path such as prod/db, with no part that starts with a dot'''
+                        - messageExpression: '''store.persistentVolumeClaim.path is
+                            '' + self + '': must be a relative path such as prod/db,
+                            with no part that starts with a dot'''
                           rule: self.matches('^[-A-Za-z0-9_][-A-Za-z0-9_.]*(/[-A-Za-z0-9_][-A-Za-z0-9_.]*)*$')
                     required:
                     - claimName
                     type: object
                   region:
-                    description: Region of the S3 bucket. Defaults to the variable `AWS_REGION`, or else `us-east-1`.
+                    description: Region of the S3 bucket. Defaults to the variable
+                      `AWS_REGION`, or else `us-east-1`.
                     maxLength: 64
                     minLength: 1
                     nullable: true
                     pattern: ^[-A-Za-z0-9_]+$
                     type: string
                   timeoutSeconds:
-                    description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                    description: Seconds that a request to an object store may stall.
+                      Raise it for a slow link. Defaults to 30.
                     format: int32
-                    maximum: 3600.0
-                    minimum: 1.0
+                    maximum: 3600
+                    minimum: 1
                     nullable: true
                     type: integer
                   url:
-                    description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
+                    description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`
+                      or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                     maxLength: 1024
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, without credentials or a query
+                    - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX
+                        or az://CONTAINER/PREFIX, without credentials or a query
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by
+                      path. Leave the bucket out of `endpoint`, because it is added
+                      to the host name. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
-                    description: Gets credentials from the cloud identity of `pod.serviceAccountName` or of the node. Defaults to false.
+                    description: Gets credentials from the cloud identity of `pod.serviceAccountName`
+                      or of the node. Defaults to false.
                     type: boolean
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of store.url and store.persistentVolumeClaim
                   rule: has(self.url) != has(self.persistentVolumeClaim)
-                - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity require store.url; remove them
-                  rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret) || has(self.caSecret) || self.workloadIdentity)
-                - message: 'store.url needs credentials: set store.credentialsSecret or store.workloadIdentity'
+                - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity
+                    require store.url; remove them
+                  rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret)
+                    || has(self.caSecret) || self.workloadIdentity)
+                - message: 'store.url needs credentials: set store.credentialsSecret
+                    or store.workloadIdentity'
                   rule: '!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity'
-                - message: store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead
-                  rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith(''s3://''))'
+                - message: store.region, encryption and virtualHostedStyle require
+                    an s3:// URL; remove them and configure the bucket or volume instead
+                  rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle)
+                    || (has(self.url) && self.url.startsWith(''s3://''))'
               timeoutSeconds:
                 default: 3600
-                description: Seconds from `status.startTime` until an unfinished backup fails, including waits and retries. Defaults to 3600.
+                description: Seconds from `status.startTime` until an unfinished backup
+                  fails, including waits and retries. Defaults to 3600.
                 format: int32
-                maximum: 86400.0
-                minimum: 10.0
+                maximum: 86400
+                minimum: 10
                 type: integer
             required:
             - clusterName
             - store
             type: object
             x-kubernetes-validations:
-            - message: spec.retention requires spec.scheduleName; set retention on a KvorumBackupSchedule instead
+            - message: spec.retention requires spec.scheduleName; set retention on
+                a KvorumBackupSchedule instead
               rule: '!has(self.retention) || has(self.scheduleName)'
           status:
             default:
               observedGeneration: -1
-            description: Progress and result of the backup. Only the operator writes it.
+            description: Progress and result of the backup. Only the operator writes
+              it.
             nullable: true
             properties:
               adopted:
-                description: True if this resource took no snapshot, but verified the stored backup that its annotation `kvorum.dev/backup-id` names.
+                description: True if this resource took no snapshot, but verified
+                  the stored backup that its annotation `kvorum.dev/backup-id` names.
                 type: boolean
               backupId:
                 description: Name of the backup in the store.
@@ -867,23 +1074,38 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: '`Succeeded` is `Unknown` until the backup finishes, and explains any wait. `Pruned` reports the result of `spec.retention`.'
+                description: '`Succeeded` is `Unknown` until the backup finishes,
+                  and explains any wait. `Pruned` reports the result of `spec.retention`.'
                 items:
-                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      description: lastTransitionTime is the last time the condition
+                        transitioned from one status to another. This should be when
+                        the underlying condition changed.  If that is not known, then
+                        using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      description: message is a human readable message indicating
+                        details about the transition. This may be an empty string.
                       type: string
                     observedGeneration:
-                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      description: observedGeneration represents the .metadata.generation
+                        that the condition was set based upon. For instance, if .metadata.generation
+                        is currently 12, but the .status.conditions[x].observedGeneration
+                        is 9, the condition is out of date with respect to the current
+                        state of the instance.
                       format: int64
                       type: integer
                     reason:
-                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      description: reason contains a programmatic identifier indicating
+                        the reason for the condition's last transition. Producers
+                        of specific condition types may define expected values and
+                        meanings for this field, and whether the values are considered
+                        a guaranteed API. The value should be a CamelCase string.
+                        This field may not be empty.
                       type: string
                     status:
                       description: status of the condition, one of True, False, Unknown.
@@ -906,11 +1128,12 @@ spec:
                 default: 0
                 description: Number of attempts that have failed.
                 format: int32
-                maximum: 2147483647.0
-                minimum: -2147483648.0
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               history:
-                description: ID of the history that the backup belongs to. Absent if Kvorum 0.2 took it.
+                description: ID of the history that the backup belongs to. Absent
+                  if Kvorum 0.2 took it.
                 nullable: true
                 type: string
               lastFailure:
@@ -934,16 +1157,19 @@ spec:
                 type: object
               observedGeneration:
                 default: 0
-                description: Generation of the spec that this status describes; -1 before the first reconcile.
+                description: Generation of the spec that this status describes; -1
+                  before the first reconcile.
                 format: int64
                 type: integer
               oldestRetainedTime:
-                description: Snapshot time of the schedule's oldest backup of this history that remained in the store after retention.
+                description: Snapshot time of the schedule's oldest backup of this
+                  history that remained in the store after retention.
                 format: date-time
                 nullable: true
                 type: string
               phase:
-                description: Summary of the progress. `Succeeded` and `Failed` are final.
+                description: Summary of the progress. `Succeeded` and `Failed` are
+                  final.
                 enum:
                 - Pending
                 - Running
@@ -953,7 +1179,8 @@ spec:
                 nullable: true
                 type: string
               podName:
-                description: Pod of the latest attempt. If the backup fails, an exited Pod is kept for an hour.
+                description: Pod of the latest attempt. If the backup fails, an exited
+                  Pod is kept for an hour.
                 nullable: true
                 type: string
               revision:
@@ -977,19 +1204,24 @@ spec:
                 nullable: true
                 type: string
               suspect:
-                description: Why the data may be wrong, such as a CORRUPT alarm. A suspect backup does not count as the last successful one, and deletes no older backup.
+                description: Why the data may be wrong, such as a CORRUPT alarm. A
+                  suspect backup does not count as the last successful one, and deletes
+                  no older backup.
                 nullable: true
                 type: string
               unrelatedHistories:
-                description: Histories in the store that the cluster did not continue at the time of the backup. Absent if the store was not checked.
+                description: Histories in the store that the cluster did not continue
+                  at the time of the backup. Absent if the store was not checked.
                 nullable: true
                 properties:
                   count:
-                    description: Number of unrelated histories, including those that `newest` omits.
+                    description: Number of unrelated histories, including those that
+                      `newest` omits.
                     format: int64
                     type: integer
                   newest:
-                    description: The newest of them, newest first. `kvorumctl backup list` shows all.
+                    description: The newest of them, newest first. `kvorumctl backup
+                      list` shows all.
                     items:
                       description: The newest point of one history.
                       properties:
@@ -1001,7 +1233,8 @@ spec:
                           format: int64
                           type: integer
                         snapshotBytes:
-                          description: Uncompressed size of the newest backup, in bytes.
+                          description: Uncompressed size of the newest backup, in
+                            bytes.
                           format: int64
                           type: integer
                         time:
@@ -1030,7 +1263,8 @@ spec:
         title: KvorumBackup
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must be at most 200 characters because Pod names derive from it
+        - message: metadata.name must be at most 200 characters because Pod names
+            derive from it
           rule: self.metadata.name.size() <= 200
         - fieldPath: .spec.store
           message: spec.store is immutable; create another KvorumBackup
@@ -1041,11 +1275,12 @@ spec:
       status: {}
 
 ---
+# Source: kvorum-operator/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: kvorumbackupschedules.kvorum.dev
 spec:
   group: kvorum.dev
@@ -1096,13 +1331,17 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Periodic backups and continuous archiving of a KvorumCluster. Deleting this resource does not delete stored backups.
+        description: Periodic backups and continuous archiving of a KvorumCluster.
+          Deleting this resource does not delete stored backups.
         properties:
           spec:
-            description: When and where to back up a cluster. Backups of one schedule never overlap.
+            description: When and where to back up a cluster. Backups of one schedule
+              never overlap.
             properties:
               acknowledgedHistories:
-                description: IDs of unrelated histories that you expect in the store, from `status.unrelatedHistories`. Any other one makes the condition `HistoriesKnown` false. Quote each ID. This field deletes nothing.
+                description: IDs of unrelated histories that you expect in the store,
+                  from `status.unrelatedHistories`. Any other one makes the condition
+                  `HistoriesKnown` false. Quote each ID. This field deletes nothing.
                 items:
                   maxLength: 16
                   pattern: ^[0-9a-f]{16}$
@@ -1110,23 +1349,27 @@ spec:
                 maxItems: 256
                 type: array
               archive:
-                description: Archives every change, for point-in-time recovery. Set it to `{}` to enable it.
+                description: Archives every change, for point-in-time recovery. Set
+                  it to `{}` to enable it.
                 nullable: true
                 properties:
                   flushIntervalSeconds:
                     default: 5
-                    description: Longest time that a change waits before it is uploaded, in seconds. Lower values lose fewer writes in a disaster, but create more objects. Defaults to 5.
+                    description: Longest time that a change waits before it is uploaded,
+                      in seconds. Lower values lose fewer writes in a disaster, but
+                      create more objects. Defaults to 5.
                     format: int32
-                    maximum: 3600.0
-                    minimum: 1.0
+                    maximum: 3600
+                    minimum: 1
                     type: integer
                 type: object
               backoffLimit:
                 default: 3
-                description: Number of retries of each backup and drill. Defaults to 3.
+                description: Number of retries of each backup and drill. Defaults
+                  to 3.
                 format: int32
-                maximum: 20.0
-                minimum: 0.0
+                maximum: 20
+                minimum: 0
                 type: integer
               clusterName:
                 description: Name of the KvorumCluster in the same namespace. Immutable.
@@ -1138,19 +1381,24 @@ spec:
                 - message: spec.clusterName is immutable; create another KvorumBackupSchedule
                   rule: self == oldSelf
               deletionProtection:
-                description: Makes the API server reject deletion of this schedule. Defaults to the cluster's `spec.deletionProtection`.
+                description: Makes the API server reject deletion of this schedule.
+                  Defaults to the cluster's `spec.deletionProtection`.
                 nullable: true
                 type: boolean
               drill:
-                description: Restores the latest point periodically into a throwaway member, and compares its keys with the cluster's. Set it to `{}` to enable it.
+                description: Restores the latest point periodically into a throwaway
+                  member, and compares its keys with the cluster's. Set it to `{}`
+                  to enable it.
                 nullable: true
                 properties:
                   checkArchive:
                     default: true
-                    description: Also reads the archive segments that only earlier points need, with one request for each. Defaults to true.
+                    description: Also reads the archive segments that only earlier
+                      points need, with one request for each. Defaults to true.
                     type: boolean
                   resources:
-                    description: CPU and memory of the drill's Pod, which runs a member. Defaults to the cluster's `spec.pod.resources`.
+                    description: CPU and memory of the drill's Pod, which runs a member.
+                      Defaults to the cluster's `spec.pod.resources`.
                     nullable: true
                     properties:
                       claims:
@@ -1164,10 +1412,16 @@ spec:
                           description: ResourceClaim references one entry in PodSpec.ResourceClaims.
                           properties:
                             name:
-                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                              description: Name must match the name of one entry in
+                                pod.spec.resourceClaims of the Pod where this field
+                                is used. It makes that resource available inside a
+                                container.
                               type: string
                             request:
-                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                              description: Request is the name chosen for a request
+                                in the referenced claim. If empty, everything from
+                                the claim is made available, otherwise only the result
+                                of this request.
                               type: string
                           required:
                           - name
@@ -1175,44 +1429,140 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           x-kubernetes-int-or-string: true
-                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'Limits describes the maximum amount of compute
+                          resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           x-kubernetes-int-or-string: true
-                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'Requests describes the minimum amount of compute
+                          resources required. If Requests is omitted for a container,
+                          it defaults to Limits if that is explicitly specified, otherwise
+                          to an implementation-defined value. Requests cannot exceed
+                          Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                     type: object
                   schedule:
                     default: '@daily'
-                    description: Cron expression in `spec.timeZone`, of the same form as `spec.schedule`. The first drill runs as soon as there is a backup. Defaults to `@daily`.
+                    description: Cron expression in `spec.timeZone`, of the same form
+                      as `spec.schedule`. The first drill runs as soon as there is
+                      a backup. Defaults to `@daily`.
                     maxLength: 256
                     minLength: 1
                     type: string
                   timeoutSeconds:
                     default: 3600
-                    description: Time limit of each attempt in seconds, besides the wait for the archive's next upload. A drill is overdue if it has not passed twice this long after it was due. Defaults to 3600.
+                    description: Time limit of each attempt in seconds, besides the
+                      wait for the archive's next upload. A drill is overdue if it
+                      has not passed twice this long after it was due. Defaults to
+                      3600.
                     format: int32
-                    maximum: 86400.0
-                    minimum: 10.0
+                    maximum: 86400
+                    minimum: 10
                     type: integer
                 type: object
               failedHistoryLimit:
                 default: 3
-                description: Number of failed KvorumBackup resources to keep. Defaults to 3.
+                description: Number of failed KvorumBackup resources to keep. Defaults
+                  to 3.
                 format: int32
-                maximum: 1000.0
-                minimum: 1.0
+                maximum: 1000
+                minimum: 1
                 type: integer
               immediate:
                 default: true
-                description: Takes a backup at once if the schedule is new, if `store` changes, or if you change the settings of a backup that failed. Defaults to true.
+                description: Takes a backup at once if the schedule is new, if `store`
+                  changes, or if you change the settings of a backup that failed.
+                  Defaults to true.
                 type: boolean
               pod:
-                description: Settings for the backup, archiver and drill Pods. A change restarts the archiver.
+                description: Settings for the backup, archiver and drill Pods. A change
+                  restarts the archiver.
                 properties:
                   affinity:
                     description: Scheduling affinity of the Pod.
@@ -1260,8 +1610,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - preference
@@ -1383,8 +1733,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -1531,8 +1881,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -1617,50 +1967,80 @@ spec:
                   env:
                     description: Extra environment variables, such as `HTTPS_PROXY`.
                     items:
-                      description: EnvVar represents an environment variable present in a Container.
+                      description: EnvVar represents an environment variable present
+                        in a Container.
                       properties:
                         name:
-                          description: Name of the environment variable. May consist of any printable ASCII characters except '='.
+                          description: Name of the environment variable. May consist
+                            of any printable ASCII characters except '='.
                           type: string
                         value:
-                          description: 'Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables. If a variable cannot be resolved, the reference in the input string will be unchanged. Double $$ are reduced to a single $, which allows for escaping the $(VAR_NAME) syntax: i.e. "$$(VAR_NAME)" will produce the string literal "$(VAR_NAME)". Escaped references will never be expanded, regardless of whether the variable exists or not. Defaults to "".'
+                          description: 'Variable references $(VAR_NAME) are expanded
+                            using the previously defined environment variables in
+                            the container and any service environment variables. If
+                            a variable cannot be resolved, the reference in the input
+                            string will be unchanged. Double $$ are reduced to a single
+                            $, which allows for escaping the $(VAR_NAME) syntax: i.e.
+                            "$$(VAR_NAME)" will produce the string literal "$(VAR_NAME)".
+                            Escaped references will never be expanded, regardless
+                            of whether the variable exists or not. Defaults to "".'
                           type: string
                         valueFrom:
-                          description: Source for the environment variable's value. Cannot be used if value is not empty.
+                          description: Source for the environment variable's value.
+                            Cannot be used if value is not empty.
                           properties:
                             configMapKeyRef:
                               description: Selects a key of a ConfigMap.
                               properties:
                                 key:
-                                  description: The key to select from the ConfigMap's Data field. Keys in the BinaryData field are not currently propagated to container env vars.
+                                  description: The key to select from the ConfigMap's
+                                    Data field. Keys in the BinaryData field are not
+                                    currently propagated to container env vars.
                                   type: string
                                 name:
-                                  description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                                  description: 'Name of the referent. This field is
+                                    effectively required, but due to backwards compatibility
+                                    is allowed to be empty. Instances of this type
+                                    with an empty value here are almost certainly
+                                    wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                                   type: string
                                 optional:
-                                  description: Specify whether the ConfigMap or its key must be defined
+                                  description: Specify whether the ConfigMap or its
+                                    key must be defined
                                   type: boolean
                               required:
                               - key
                               - name
                               type: object
                             fieldRef:
-                              description: 'Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels[''<KEY>'']`, `metadata.annotations[''<KEY>'']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.'
+                              description: 'Selects a field of the pod: supports metadata.name,
+                                metadata.namespace, `metadata.labels[''<KEY>'']`,
+                                `metadata.annotations[''<KEY>'']`, spec.nodeName,
+                                spec.serviceAccountName, status.hostIP, status.podIP,
+                                status.podIPs.'
                               properties:
                                 apiVersion:
-                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  description: Version of the schema the FieldPath
+                                    is written in terms of, defaults to "v1".
                                   type: string
                                 fieldPath:
-                                  description: Path of the field to select in the specified API version.
+                                  description: Path of the field to select in the
+                                    specified API version.
                                   type: string
                               required:
                               - fieldPath
                               type: object
                             fileKeyRef:
-                              description: FileKeyRef selects a key of the env file. Requires the EnvFiles feature gate to be enabled.
+                              description: FileKeyRef selects a key of the env file.
+                                Requires the EnvFiles feature gate to be enabled.
                               properties:
                                 key:
-                                  description: The key within the env file. An invalid key will prevent the pod from starting. The keys defined within a source may consist of any printable ASCII characters except '='. During Alpha stage of the EnvFiles feature gate, the key size is limited to 128 characters.
+                                  description: The key within the env file. An invalid
+                                    key will prevent the pod from starting. The keys
+                                    defined within a source may consist of any printable
+                                    ASCII characters except '='. During Alpha stage
+                                    of the EnvFiles feature gate, the key size is
+                                    limited to 128 characters.
                                   type: string
                                 optional:
                                   description: |-
@@ -1669,10 +2049,13 @@ spec:
                                     If optional is set to false and the specified key does not exist, an error will be returned during Pod creation.
                                   type: boolean
                                 path:
-                                  description: The path within the volume from which to select the file. Must be relative and may not contain the '..' path or start with '..'.
+                                  description: The path within the volume from which
+                                    to select the file. Must be relative and may not
+                                    contain the '..' path or start with '..'.
                                   type: string
                                 volumeName:
-                                  description: The name of the volume mount containing the env file.
+                                  description: The name of the volume mount containing
+                                    the env file.
                                   type: string
                               required:
                               - key
@@ -1680,13 +2063,18 @@ spec:
                               - volumeName
                               type: object
                             resourceFieldRef:
-                              description: 'Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.'
+                              description: 'Selects a resource of the container: only
+                                resources limits and requests (limits.cpu, limits.memory,
+                                limits.ephemeral-storage, requests.cpu, requests.memory
+                                and requests.ephemeral-storage) are currently supported.'
                               properties:
                                 containerName:
-                                  description: 'Container name: required for volumes, optional for env vars'
+                                  description: 'Container name: required for volumes,
+                                    optional for env vars'
                                   type: string
                                 divisor:
-                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  description: Specifies the output format of the
+                                    exposed resources, defaults to "1"
                                   nullable: true
                                   x-kubernetes-int-or-string: true
                                 resource:
@@ -1696,16 +2084,23 @@ spec:
                               - resource
                               type: object
                             secretKeyRef:
-                              description: Selects a key of a secret in the pod's namespace
+                              description: Selects a key of a secret in the pod's
+                                namespace
                               properties:
                                 key:
-                                  description: The key of the secret to select from.  Must be a valid secret key.
+                                  description: The key of the secret to select from.  Must
+                                    be a valid secret key.
                                   type: string
                                 name:
-                                  description: 'Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
+                                  description: 'Name of the referent. This field is
+                                    effectively required, but due to backwards compatibility
+                                    is allowed to be empty. Instances of this type
+                                    with an empty value here are almost certainly
+                                    wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names'
                                   type: string
                                 optional:
-                                  description: Specify whether the Secret or its key must be defined
+                                  description: Specify whether the Secret or its key
+                                    must be defined
                                   type: boolean
                               required:
                               - key
@@ -1718,7 +2113,8 @@ spec:
                     maxItems: 32
                     type: array
                   image:
-                    description: Container image with `kvorumctl`. Defaults to the image of the cluster's members.
+                    description: Container image with `kvorumctl`. Defaults to the
+                      image of the cluster's members.
                     maxLength: 512
                     minLength: 1
                     nullable: true
@@ -1726,13 +2122,15 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Extra Pod labels. The operator's labels take precedence, and labels under `kvorum.dev/` are ignored.
+                    description: Extra Pod labels. The operator's labels take precedence,
+                      and labels under `kvorum.dev/` are ignored.
                     maxProperties: 32
                     type: object
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a node must have to run the Pod. Defaults to the cluster's node selector.
+                    description: Labels that a node must have to run the Pod. Defaults
+                      to the cluster's node selector.
                     maxProperties: 32
                     type: object
                   priorityClassName:
@@ -1742,7 +2140,8 @@ spec:
                     nullable: true
                     type: string
                   resources:
-                    description: CPU and memory requests and limits. Defaults to requests of `50m` and `128Mi`, without limits.
+                    description: CPU and memory requests and limits. Defaults to requests
+                      of `50m` and `128Mi`, without limits.
                     nullable: true
                     properties:
                       claims:
@@ -1756,10 +2155,16 @@ spec:
                           description: ResourceClaim references one entry in PodSpec.ResourceClaims.
                           properties:
                             name:
-                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                              description: Name must match the name of one entry in
+                                pod.spec.resourceClaims of the Pod where this field
+                                is used. It makes that resource available inside a
+                                container.
                               type: string
                             request:
-                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                              description: Request is the name chosen for a request
+                                in the referenced claim. If empty, everything from
+                                the claim is made available, otherwise only the result
+                                of this request.
                               type: string
                           required:
                           - name
@@ -1767,115 +2172,244 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           x-kubernetes-int-or-string: true
-                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'Limits describes the maximum amount of compute
+                          resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           x-kubernetes-int-or-string: true
-                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'Requests describes the minimum amount of compute
+                          resources required. If Requests is omitted for a container,
+                          it defaults to Limits if that is explicitly specified, otherwise
+                          to an implementation-defined value. Requests cannot exceed
+                          Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                     type: object
                   serviceAccountName:
-                    description: ServiceAccount of the Pod, for workload identity. Defaults to that of the cluster's members. Its Kubernetes API token is never mounted.
+                    description: ServiceAccount of the Pod, for workload identity.
+                      Defaults to that of the cluster's members. Its Kubernetes API
+                      token is never mounted.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   tolerations:
-                    description: Node taints that the Pod tolerates. Defaults to the cluster's tolerations.
+                    description: Node taints that the Pod tolerates. Defaults to the
+                      cluster's tolerations.
                     items:
-                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
+                      description: The pod this Toleration is attached to tolerates
+                        any taint that matches the triple <key,value,effect> using
+                        the matching operator <operator>.
                       properties:
                         effect:
-                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          description: Effect indicates the taint effect to match.
+                            Empty means match all taint effects. When specified, allowed
+                            values are NoSchedule, PreferNoSchedule and NoExecute.
                           type: string
                         key:
-                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                          description: Key is the taint key that the toleration applies
+                            to. Empty means match all taint keys. If the key is empty,
+                            operator must be Exists; this combination means to match
+                            all values and all keys.
                           type: string
                         operator:
-                          description: Operator represents a key's relationship to the value. Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category. Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
+                          description: Operator represents a key's relationship to
+                            the value. Valid operators are Exists, Equal, Lt, and
+                            Gt. Defaults to Equal. Exists is equivalent to wildcard
+                            for value, so that a pod can tolerate all taints of a
+                            particular category. Lt and Gt perform numeric comparisons
+                            (requires feature gate TaintTolerationComparisonOperators).
                           type: string
                         tolerationSeconds:
-                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
+                          description: TolerationSeconds represents the period of
+                            time the toleration (which must be of effect NoExecute,
+                            otherwise this field is ignored) tolerates the taint.
+                            By default, it is not set, which means tolerate the taint
+                            forever (do not evict). Zero and negative values will
+                            be treated as 0 (evict immediately) by the system.
                           format: int64
                           type: integer
                         value:
-                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
+                          description: Value is the taint value the toleration matches
+                            to. If the operator is Exists, the value should be empty,
+                            otherwise just a regular string.
                           type: string
                       type: object
                     maxItems: 32
                     type: array
                 type: object
               retention:
-                description: Deletes older backups and archived changes from the store after each verified backup. By default nothing is deleted.
+                description: Deletes older backups and archived changes from the store
+                  after each verified backup. By default nothing is deleted.
                 nullable: true
                 properties:
                   keepLast:
-                    description: Number of most recent backups to keep, regardless of `maxAge`.
+                    description: Number of most recent backups to keep, regardless
+                      of `maxAge`.
                     format: int32
-                    maximum: 10000.0
-                    minimum: 1.0
+                    maximum: 10000
+                    minimum: 1
                     nullable: true
                     type: integer
                   maxAge:
-                    description: 'Period to keep restorable, regardless of `keepLast`, in minutes, hours or days: `90m`, `36h` or `30d`.'
+                    description: 'Period to keep restorable, regardless of `keepLast`,
+                      in minutes, hours or days: `90m`, `36h` or `30d`.'
                     maxLength: 16
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.retention.maxAge is '' + self + '': must be 1 to 99999 minutes, hours or days, such as 36h or 30d'''
+                    - messageExpression: '''spec.retention.maxAge is '' + self + '':
+                        must be 1 to 99999 minutes, hours or days, such as 36h or
+                        30d'''
                       rule: self.matches('^[1-9][0-9]{0,4}[mhd]$')
                 type: object
                 x-kubernetes-validations:
-                - message: 'spec.retention is empty: set keepLast or maxAge, or remove it to keep all backups'
+                - message: 'spec.retention is empty: set keepLast or maxAge, or remove
+                    it to keep all backups'
                   rule: has(self.keepLast) || has(self.maxAge)
               schedule:
-                description: Cron expression with five fields, such as `30 2 * * *`, or `@hourly`, `@daily`, `@midnight`, `@weekly`, `@monthly`, `@yearly` or `@annually`.
+                description: Cron expression with five fields, such as `30 2 * * *`,
+                  or `@hourly`, `@daily`, `@midnight`, `@weekly`, `@monthly`, `@yearly`
+                  or `@annually`.
                 maxLength: 256
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''spec.schedule is '' + self + '': must have five fields (minute, hour, day, month, weekday) or be @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually'''
-                  rule: self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|([-0-9*,/]+ +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')
+                - messageExpression: '''spec.schedule is '' + self + '': must have
+                    five fields (minute, hour, day, month, weekday) or be @hourly,
+                    @daily, @midnight, @weekly, @monthly, @yearly or @annually'''
+                  rule: self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|([-0-9*,/]+
+                    +){2}([-0-9A-Za-z*,/?#]+ +){2}[-0-9A-Za-z*,/?#]+)$')
               startingDeadlineSeconds:
-                description: Skips a backup that cannot start within this many seconds of its scheduled time. By default, the most recent missed backup starts as soon as possible.
+                description: Skips a backup that cannot start within this many seconds
+                  of its scheduled time. By default, the most recent missed backup
+                  starts as soon as possible.
                 format: int32
-                maximum: 2147483647.0
-                minimum: 10.0
+                maximum: 2147483647
+                minimum: 10
                 nullable: true
                 type: integer
               store:
-                description: Where to store the backups and the archive. After a change, the old store is left as it is.
+                description: Where to store the backups and the archive. After a change,
+                  the old store is left as it is.
                 properties:
                   caSecret:
-                    description: Secret whose `ca.crt` verifies the endpoint. Defaults to the public root certificates.
+                    description: Secret whose `ca.crt` verifies the endpoint. Defaults
+                      to the public root certificates.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   credentialsSecret:
-                    description: 'Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
+                    description: 'Secret whose keys become environment variables:
+                      `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`,
+                      or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   encryption:
-                    description: S3 server-side encryption of new objects. Defaults to the bucket's setting.
+                    description: S3 server-side encryption of new objects. Defaults
+                      to the bucket's setting.
                     nullable: true
                     properties:
                       kmsKeyId:
-                        description: ID or ARN of the KMS key. Defaults to the account's key for S3.
+                        description: ID or ARN of the KMS key. Defaults to the account's
+                          key for S3.
                         maxLength: 2048
                         minLength: 1
                         nullable: true
                         type: string
                       type:
-                        description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                        description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS`
+                          uses a KMS key (SSE-KMS).'
                         enum:
                         - AES256
                         - KMS
@@ -1884,103 +2418,127 @@ spec:
                     - type
                     type: object
                     x-kubernetes-validations:
-                    - message: store.encryption.kmsKeyId requires type KMS; change the type or remove the key
+                    - message: store.encryption.kmsKeyId requires type KMS; change
+                        the type or remove the key
                       rule: '!has(self.kmsKeyId) || self.type == ''KMS'''
                   endpoint:
-                    description: URL of a compatible or private service, such as `https://s3.example.com:9000`. Defaults to the cloud provider's endpoint.
+                    description: URL of a compatible or private service, such as `https://s3.example.com:9000`.
+                      Defaults to the cloud provider's endpoint.
                     maxLength: 1024
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: store.endpoint must be http[s]://HOST[:PORT][/PATH], without credentials or a query
+                    - message: store.endpoint must be http[s]://HOST[:PORT][/PATH],
+                        without credentials or a query
                       rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
                   persistentVolumeClaim:
-                    description: Existing PVC in the same namespace to use instead of an object store.
+                    description: Existing PVC in the same namespace to use instead
+                      of an object store.
                     nullable: true
                     properties:
                       claimName:
-                        description: Name of the PVC. The operator never creates or deletes it.
+                        description: Name of the PVC. The operator never creates or
+                          deletes it.
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
                       path:
-                        description: Relative path in the volume, such as `prod/db`. Defaults to the volume's root.
+                        description: Relative path in the volume, such as `prod/db`.
+                          Defaults to the volume's root.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''store.persistentVolumeClaim.path is '' + self + '': must be a relative path such as prod/db, with no part that starts with a dot'''
+                        - messageExpression: '''store.persistentVolumeClaim.path is
+                            '' + self + '': must be a relative path such as prod/db,
+                            with no part that starts with a dot'''
                           rule: self.matches('^[-A-Za-z0-9_][-A-Za-z0-9_.]*(/[-A-Za-z0-9_][-A-Za-z0-9_.]*)*$')
                     required:
                     - claimName
                     type: object
                   region:
-                    description: Region of the S3 bucket. Defaults to the variable `AWS_REGION`, or else `us-east-1`.
+                    description: Region of the S3 bucket. Defaults to the variable
+                      `AWS_REGION`, or else `us-east-1`.
                     maxLength: 64
                     minLength: 1
                     nullable: true
                     pattern: ^[-A-Za-z0-9_]+$
                     type: string
                   timeoutSeconds:
-                    description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                    description: Seconds that a request to an object store may stall.
+                      Raise it for a slow link. Defaults to 30.
                     format: int32
-                    maximum: 3600.0
-                    minimum: 1.0
+                    maximum: 3600
+                    minimum: 1
                     nullable: true
                     type: integer
                   url:
-                    description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
+                    description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`
+                      or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
                     maxLength: 1024
                     minLength: 1
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, without credentials or a query
+                    - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX
+                        or az://CONTAINER/PREFIX, without credentials or a query
                       rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                   virtualHostedStyle:
                     default: false
-                    description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                    description: Addresses the S3 bucket by host name instead of by
+                      path. Leave the bucket out of `endpoint`, because it is added
+                      to the host name. Defaults to false.
                     type: boolean
                   workloadIdentity:
                     default: false
-                    description: Gets credentials from the cloud identity of `pod.serviceAccountName` or of the node. Defaults to false.
+                    description: Gets credentials from the cloud identity of `pod.serviceAccountName`
+                      or of the node. Defaults to false.
                     type: boolean
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of store.url and store.persistentVolumeClaim
                   rule: has(self.url) != has(self.persistentVolumeClaim)
-                - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity require store.url; remove them
-                  rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret) || has(self.caSecret) || self.workloadIdentity)
-                - message: 'store.url needs credentials: set store.credentialsSecret or store.workloadIdentity'
+                - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity
+                    require store.url; remove them
+                  rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret)
+                    || has(self.caSecret) || self.workloadIdentity)
+                - message: 'store.url needs credentials: set store.credentialsSecret
+                    or store.workloadIdentity'
                   rule: '!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity'
-                - message: store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead
-                  rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith(''s3://''))'
+                - message: store.region, encryption and virtualHostedStyle require
+                    an s3:// URL; remove them and configure the bucket or volume instead
+                  rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle)
+                    || (has(self.url) && self.url.startsWith(''s3://''))'
               successfulHistoryLimit:
                 default: 10
-                description: Number of succeeded KvorumBackup resources to keep. It does not affect stored backups. Defaults to 10.
+                description: Number of succeeded KvorumBackup resources to keep. It
+                  does not affect stored backups. Defaults to 10.
                 format: int32
-                maximum: 1000.0
-                minimum: 1.0
+                maximum: 1000
+                minimum: 1
                 type: integer
               suspend:
                 default: false
-                description: Stops new backups and drills from starting. Those in progress and archiving continue. Defaults to false.
+                description: Stops new backups and drills from starting. Those in
+                  progress and archiving continue. Defaults to false.
                 type: boolean
               timeZone:
                 default: UTC
-                description: IANA time zone of `schedule`, such as `Europe/Berlin`. Defaults to `UTC`.
+                description: IANA time zone of `schedule`, such as `Europe/Berlin`.
+                  Defaults to `UTC`.
                 maxLength: 64
                 minLength: 1
                 type: string
               timeoutSeconds:
                 default: 3600
-                description: Time limit of each backup in seconds, including waits and retries. Defaults to 3600.
+                description: Time limit of each backup in seconds, including waits
+                  and retries. Defaults to 3600.
                 format: int32
-                maximum: 86400.0
-                minimum: 10.0
+                maximum: 86400
+                minimum: 10
                 type: integer
             required:
             - clusterName
@@ -1990,7 +2548,8 @@ spec:
           status:
             default:
               observedGeneration: -1
-            description: Most recently observed state of the schedule. Only the operator writes it.
+            description: Most recently observed state of the schedule. Only the operator
+              writes it.
             nullable: true
             properties:
               activeBackup:
@@ -2005,7 +2564,8 @@ spec:
                     description: Name of the Pod.
                     type: string
                   unreachableSince:
-                    description: When it stopped responding. After 15 seconds, the operator replaces it on another node.
+                    description: When it stopped responding. After 15 seconds, the
+                      operator replaces it on another node.
                     format: date-time
                     nullable: true
                     type: string
@@ -2013,23 +2573,43 @@ spec:
                 - podName
                 type: object
               conditions:
-                description: '`Ready` is true while backups are scheduled and none is failing or suspect, or while the schedule is suspended. `Archiving` is true while changes reach the store, and is absent without `spec.archive`. `HistoriesKnown` is false while the store has an unrelated history that is not in `spec.acknowledgedHistories`. `RestoreVerified` is true while the last drill has passed and the next is not overdue, and is absent without `spec.drill`.'
+                description: '`Ready` is true while backups are scheduled and none
+                  is failing or suspect, or while the schedule is suspended. `Archiving`
+                  is true while changes reach the store, and is absent without `spec.archive`.
+                  `HistoriesKnown` is false while the store has an unrelated history
+                  that is not in `spec.acknowledgedHistories`. `RestoreVerified` is
+                  true while the last drill has passed and the next is not overdue,
+                  and is absent without `spec.drill`.'
                 items:
-                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      description: lastTransitionTime is the last time the condition
+                        transitioned from one status to another. This should be when
+                        the underlying condition changed.  If that is not known, then
+                        using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      description: message is a human readable message indicating
+                        details about the transition. This may be an empty string.
                       type: string
                     observedGeneration:
-                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      description: observedGeneration represents the .metadata.generation
+                        that the condition was set based upon. For instance, if .metadata.generation
+                        is currently 12, but the .status.conditions[x].observedGeneration
+                        is 9, the condition is out of date with respect to the current
+                        state of the instance.
                       format: int64
                       type: integer
                     reason:
-                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      description: reason contains a programmatic identifier indicating
+                        the reason for the condition's last transition. Producers
+                        of specific condition types may define expected values and
+                        meanings for this field, and whether the values are considered
+                        a guaranteed API. The value should be a CamelCase string.
+                        This field may not be empty.
                       type: string
                     status:
                       description: status of the condition, one of True, False, Unknown.
@@ -2061,22 +2641,25 @@ spec:
                         description: Whether the attempt has ended.
                         type: boolean
                       podName:
-                        description: Name of the Pod. The operator deletes it when it has recorded the result.
+                        description: Name of the Pod. The operator deletes it when
+                          it has recorded the result.
                         type: string
                       request:
-                        description: Value of the annotation `kvorum.dev/drill-request` when the attempt started.
+                        description: Value of the annotation `kvorum.dev/drill-request`
+                          when the attempt started.
                         nullable: true
                         type: string
                       retries:
                         default: 0
                         description: Number of earlier attempts of the same drill.
                         format: int32
-                        maximum: 2147483647.0
-                        minimum: -2147483648.0
+                        maximum: 2147483647
+                        minimum: -2147483648
                         type: integer
                       specHash:
-                        default: ''
-                        description: Hash of the Pod's settings. A failed drill runs again if they change.
+                        default: ""
+                        description: Hash of the Pod's settings. A failed drill runs
+                          again if they change.
                         type: string
                       startTime:
                         description: When the Pod was created.
@@ -2087,21 +2670,25 @@ spec:
                     - startTime
                     type: object
                   deadline:
-                    description: A drill must pass by this time, or `RestoreVerified` becomes false. Absent while drills are suspended.
+                    description: A drill must pass by this time, or `RestoreVerified`
+                      becomes false. Absent while drills are suspended.
                     format: date-time
                     nullable: true
                     type: string
                   enabledTime:
-                    description: When drills were enabled, resumed or reset. Absent while they are suspended.
+                    description: When drills were enabled, resumed or reset. Absent
+                      while they are suspended.
                     format: date-time
                     nullable: true
                     type: string
                   history:
-                    description: ID of the history that the schedule backs up, once it is known.
+                    description: ID of the history that the schedule backs up, once
+                      it is known.
                     nullable: true
                     type: string
                   lastFailure:
-                    description: The most recent failure. The next drill that passes clears it.
+                    description: The most recent failure. The next drill that passes
+                      clears it.
                     nullable: true
                     properties:
                       message:
@@ -2131,7 +2718,8 @@ spec:
                         format: date-time
                         type: string
                       digest:
-                        description: SHA-256 of those keys, with their values, revisions, versions and lease IDs.
+                        description: SHA-256 of those keys, with their values, revisions,
+                          versions and lease IDs.
                         type: string
                       keys:
                         description: Number of live keys at that revision.
@@ -2142,10 +2730,14 @@ spec:
                         format: date-time
                         type: string
                       reference:
-                        description: '`Cluster` if the drill read the expected digest from the cluster. `Recorded` if the cluster had compacted the revision, so that the digest which the backup had read from the cluster was used.'
+                        description: '`Cluster` if the drill read the expected digest
+                          from the cluster. `Recorded` if the cluster had compacted
+                          the revision, so that the digest which the backup had read
+                          from the cluster was used.'
                         type: string
                       restoreMilliseconds:
-                        description: Time that the restore into one member took, in milliseconds.
+                        description: Time that the restore into one member took, in
+                          milliseconds.
                         format: int64
                         type: integer
                       revision:
@@ -2153,7 +2745,8 @@ spec:
                         format: int64
                         type: integer
                       segments:
-                        description: Number of archive segments that were replayed or checked.
+                        description: Number of archive segments that were replayed
+                          or checked.
                         format: int64
                         type: integer
                       startTime:
@@ -2173,17 +2766,19 @@ spec:
                     - startTime
                     type: object
                   nextTime:
-                    description: When the next scheduled drill is due. Absent while drills are suspended.
+                    description: When the next scheduled drill is due. Absent while
+                      drills are suspended.
                     format: date-time
                     nullable: true
                     type: string
                   targetHash:
-                    default: ''
+                    default: ""
                     description: Hash of the store's location and the cluster's UID.
                     type: string
                 type: object
               lastFailure:
-                description: The most recent failure. The next successful backup clears it.
+                description: The most recent failure. The next successful backup clears
+                  it.
                 nullable: true
                 properties:
                   message:
@@ -2211,22 +2806,27 @@ spec:
                 nullable: true
                 type: string
               lastSuccessfulTime:
-                description: When a backup last succeeded. Suspect and adopted backups do not count.
+                description: When a backup last succeeded. Suspect and adopted backups
+                  do not count.
                 format: date-time
                 nullable: true
                 type: string
               nextScheduleTime:
-                description: When the next backup is due. Absent while the schedule is suspended or invalid, or the cluster is hibernated.
+                description: When the next backup is due. Absent while the schedule
+                  is suspended or invalid, or the cluster is hibernated.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
                 default: 0
-                description: Generation of the spec that this status describes; -1 before the first reconcile.
+                description: Generation of the spec that this status describes; -1
+                  before the first reconcile.
                 format: int64
                 type: integer
               recoverableWindow:
-                description: Newest unbroken range for point-in-time recovery, as last reported by the archiver. Its end is updated at most every 30 seconds, and only after writes.
+                description: Newest unbroken range for point-in-time recovery, as
+                  last reported by the archiver. Its end is updated at most every
+                  30 seconds, and only after writes.
                 nullable: true
                 properties:
                   firstRevision:
@@ -2238,12 +2838,15 @@ spec:
                     format: date-time
                     type: string
                   gaps:
-                    description: The ten newest periods in which you can restore to a revision but not to a time, oldest first.
+                    description: The ten newest periods in which you can restore to
+                      a revision but not to a time, oldest first.
                     items:
-                      description: A period in which no archiver was following the cluster. The times on both ends can be restored.
+                      description: A period in which no archiver was following the
+                        cluster. The times on both ends can be restored.
                       properties:
                         endRevision:
-                          description: Last revision that may have been written in the gap.
+                          description: Last revision that may have been written in
+                            the gap.
                           format: int64
                           type: integer
                         endTime:
@@ -2266,7 +2869,8 @@ spec:
                       type: object
                     type: array
                   history:
-                    description: ID of the history that is archived. Absent if the archiver runs Kvorum 0.2, which records no gaps.
+                    description: ID of the history that is archived. Absent if the
+                      archiver runs Kvorum 0.2, which records no gaps.
                     nullable: true
                     type: string
                   lastRevision:
@@ -2284,15 +2888,19 @@ spec:
                 - lastTime
                 type: object
               unrelatedHistories:
-                description: Histories in the store that the cluster does not continue, as last reported by a backup or the archiver. Absent until one of them has checked the store.
+                description: Histories in the store that the cluster does not continue,
+                  as last reported by a backup or the archiver. Absent until one of
+                  them has checked the store.
                 nullable: true
                 properties:
                   count:
-                    description: Number of unrelated histories, including those that `newest` omits.
+                    description: Number of unrelated histories, including those that
+                      `newest` omits.
                     format: int64
                     type: integer
                   newest:
-                    description: The newest of them, newest first. `kvorumctl backup list` shows all.
+                    description: The newest of them, newest first. `kvorumctl backup
+                      list` shows all.
                     items:
                       description: The newest point of one history.
                       properties:
@@ -2304,7 +2912,8 @@ spec:
                           format: int64
                           type: integer
                         snapshotBytes:
-                          description: Uncompressed size of the newest backup, in bytes.
+                          description: Uncompressed size of the newest backup, in
+                            bytes.
                           format: int64
                           type: integer
                         time:
@@ -2333,7 +2942,8 @@ spec:
         title: KvorumBackupSchedule
         type: object
         x-kubernetes-validations:
-        - message: metadata.name must be at most 63 characters because it is used as a label value
+        - message: metadata.name must be at most 63 characters because it is used
+            as a label value
           rule: self.metadata.name.size() <= 63
     served: true
     storage: true
@@ -2341,11 +2951,12 @@ spec:
       status: {}
 
 ---
+# Source: kvorum-operator/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   labels:
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: kvorumclusters.kvorum.dev
 spec:
   group: kvorum.dev
@@ -2407,17 +3018,28 @@ spec:
         description: An etcd-compatible key-value cluster managed by the Kvorum operator.
         properties:
           spec:
-            description: Desired state of the cluster. A rolling update restarts members one at a time, the leader last.
+            description: Desired state of the cluster. A rolling update restarts members
+              one at a time, the leader last.
             properties:
               auditLog:
-                description: Makes each member record writes and administrative calls on its standard output, as JSON and without values or secrets. Needs feature level 2, so a new cluster starts recording after its first rolling update. Defaults to false. Changing it triggers a rolling update.
+                description: Makes each member record writes and administrative calls
+                  on its standard output, as JSON and without values or secrets. Needs
+                  feature level 2, so a new cluster starts recording after its first
+                  rolling update. Defaults to false. Changing it triggers a rolling
+                  update.
                 type: boolean
               auth:
-                description: 'Authentication, users and roles. `auth: {}` enables it with a generated root password in the Secret `NAME-root`. Disabled by default. Adding or removing it triggers a rolling update, unless the cluster has `tls` or was restored or migrated. Removing it deletes the users and roles that it declared.'
+                description: 'Authentication, users and roles. `auth: {}` enables
+                  it with a generated root password in the Secret `NAME-root`. Disabled
+                  by default. Adding or removing it triggers a rolling update, unless
+                  the cluster has `tls` or was restored or migrated. Removing it deletes
+                  the users and roles that it declared.'
                 nullable: true
                 properties:
                   roles:
-                    description: Roles that the operator manages. Removing an entry deletes the role. Roles that were never listed are left alone. Changing it does not restart Pods.
+                    description: Roles that the operator manages. Removing an entry
+                      deletes the role. Roles that were never listed are left alone.
+                      Changing it does not restart Pods.
                     items:
                       description: A named set of permissions.
                       properties:
@@ -2439,18 +3061,21 @@ spec:
                                 - ReadWrite
                                 type: string
                               key:
-                                description: Covers this key, or starts a range if `rangeEnd` is set.
+                                description: Covers this key, or starts a range if
+                                  `rangeEnd` is set.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               prefix:
-                                description: Covers all keys with this prefix. The empty string covers every key.
+                                description: Covers all keys with this prefix. The
+                                  empty string covers every key.
                                 maxLength: 512
                                 nullable: true
                                 type: string
                               rangeEnd:
-                                description: Exclusive end of the range that starts at `key`.
+                                description: Exclusive end of the range that starts
+                                  at `key`.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
@@ -2459,27 +3084,34 @@ spec:
                             - access
                             type: object
                             x-kubernetes-validations:
-                            - message: 'spec.auth.roles has a permission with both key and prefix, or neither: set exactly one'
+                            - message: 'spec.auth.roles has a permission with both
+                                key and prefix, or neither: set exactly one'
                               rule: has(self.key) != has(self.prefix)
-                            - messageExpression: '''spec.auth.roles has a permission with rangeEnd %s: set a key that sorts before it''.format([self.rangeEnd])'
-                              rule: '!has(self.rangeEnd) || has(self.key) && self.key < self.rangeEnd'
+                            - messageExpression: '''spec.auth.roles has a permission
+                                with rangeEnd %s: set a key that sorts before it''.format([self.rangeEnd])'
+                              rule: '!has(self.rangeEnd) || has(self.key) && self.key
+                                < self.rangeEnd'
                           maxItems: 64
                           type: array
                       required:
                       - name
                       type: object
                       x-kubernetes-validations:
-                      - message: 'spec.auth.roles lists root, which is built in and has full access: remove it or use another name'
+                      - message: 'spec.auth.roles lists root, which is built in and
+                          has full access: remove it or use another name'
                         rule: self.name != 'root'
                     maxItems: 64
                     type: array
                   rootPasswordSecretRef:
-                    description: Secret with the password of the `root` user. Defaults to a generated password in the Secret `NAME-root`. Changing it does not restart Pods.
+                    description: Secret with the password of the `root` user. Defaults
+                      to a generated password in the Secret `NAME-root`. Changing
+                      it does not restart Pods.
                     nullable: true
                     properties:
                       key:
                         default: password
-                        description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
+                        description: Key of the password, which must be 1 to 72 bytes
+                          of UTF-8. Defaults to `password`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2492,32 +3124,43 @@ spec:
                     - name
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.auth refers to the Secret %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                    - messageExpression: '''spec.auth refers to the Secret %s: a Secret
+                        name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
                       rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                   users:
-                    description: Users that the operator manages. Removing an entry deletes the user. Users that were never listed are left alone. Changing it does not restart Pods.
+                    description: Users that the operator manages. Removing an entry
+                      deletes the user. Users that were never listed are left alone.
+                      Changing it does not restart Pods.
                     items:
                       description: A user.
                       properties:
                         authentication:
                           default: Password
-                          description: '`Password` (default), or `Certificate` for a user without a password, who is identified by the common name of a client certificate. The certificate is issued into the Secret `NAME-user-USER-tls`, unless `spec.tls.secrets` is set.'
+                          description: '`Password` (default), or `Certificate` for
+                            a user without a password, who is identified by the common
+                            name of a client certificate. The certificate is issued
+                            into the Secret `NAME-user-USER-tls`, unless `spec.tls.secrets`
+                            is set.'
                           enum:
                           - Password
                           - Certificate
                           type: string
                         name:
-                          description: Name of the user. Unless `passwordSecretRef` is set, it may contain only lowercase letters, digits, dashes and dots, and must not end in `-tls`.
+                          description: Name of the user. Unless `passwordSecretRef`
+                            is set, it may contain only lowercase letters, digits,
+                            dashes and dots, and must not end in `-tls`.
                           maxLength: 63
                           minLength: 1
                           type: string
                         passwordSecretRef:
-                          description: Secret with the password. Defaults to a generated password in the Secret `NAME-user-USER`.
+                          description: Secret with the password. Defaults to a generated
+                            password in the Secret `NAME-user-USER`.
                           nullable: true
                           properties:
                             key:
                               default: password
-                              description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
+                              description: Key of the password, which must be 1 to
+                                72 bytes of UTF-8. Defaults to `password`.
                               maxLength: 253
                               minLength: 1
                               type: string
@@ -2530,10 +3173,13 @@ spec:
                           - name
                           type: object
                           x-kubernetes-validations:
-                          - messageExpression: '''spec.auth refers to the Secret %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                          - messageExpression: '''spec.auth refers to the Secret %s:
+                              a Secret name consists of lowercase letters, digits,
+                              dashes and dots''.format([self.name])'
                             rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                         roles:
-                          description: 'All roles of the user: names from `spec.auth.roles`, or `root` for full access.'
+                          description: 'All roles of the user: names from `spec.auth.roles`,
+                            or `root` for full access.'
                           items:
                             maxLength: 63
                             minLength: 1
@@ -2544,38 +3190,62 @@ spec:
                       - name
                       type: object
                       x-kubernetes-validations:
-                      - message: 'spec.auth.users lists root, which always exists: remove it, and use spec.auth.rootPasswordSecretRef to set its password'
+                      - message: 'spec.auth.users lists root, which always exists:
+                          remove it, and use spec.auth.rootPasswordSecretRef to set
+                          its password'
                         rule: self.name != 'root'
-                      - messageExpression: '''spec.auth.users lists %s, which becomes part of a Secret name: use lowercase letters, digits, dashes and dots without the suffix -tls, or set passwordSecretRef''.format([self.name])'
-                        rule: has(self.passwordSecretRef) || self.name.matches('^[a-z0-9]+((-+|[.])[a-z0-9]+)*$') && !self.name.endsWith('-tls')
-                      - messageExpression: '''spec.auth.users gives the Certificate user %s a passwordSecretRef: remove it, or set authentication to Password''.format([self.name])'
+                      - messageExpression: '''spec.auth.users lists %s, which becomes
+                          part of a Secret name: use lowercase letters, digits, dashes
+                          and dots without the suffix -tls, or set passwordSecretRef''.format([self.name])'
+                        rule: has(self.passwordSecretRef) || self.name.matches('^[a-z0-9]+((-+|[.])[a-z0-9]+)*$')
+                          && !self.name.endsWith('-tls')
+                      - messageExpression: '''spec.auth.users gives the Certificate
+                          user %s a passwordSecretRef: remove it, or set authentication
+                          to Password''.format([self.name])'
                         rule: self.authentication == 'Password' || !has(self.passwordSecretRef)
                     maxItems: 64
                     type: array
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''spec.auth.users lists %s more than once: merge the entries''.format([self.users.filter(user, !self.users.exists_one(other, other.name == user.name))[0].name])'
-                  rule: '!has(self.users) || self.users.all(user, self.users.exists_one(other, other.name == user.name))'
-                - messageExpression: '''spec.auth.roles lists %s more than once: merge the entries''.format([self.roles.filter(role, !self.roles.exists_one(other, other.name == role.name))[0].name])'
-                  rule: '!has(self.roles) || self.roles.all(role, self.roles.exists_one(other, other.name == role.name))'
-                - messageExpression: '''spec.auth.users refers to the unknown role %s: add it to spec.auth.roles''.format([self.users.map(user, has(user.roles), user.roles.filter(name, name != ''root'' && !(has(self.roles) && self.roles.exists(role, role.name == name)))).filter(names, names.size() > 0)[0][0]])'
-                  rule: '!has(self.users) || self.users.all(user, !has(user.roles) || user.roles.all(name, name == ''root'' || has(self.roles) && self.roles.exists(role, role.name == name)))'
+                - messageExpression: '''spec.auth.users lists %s more than once: merge
+                    the entries''.format([self.users.filter(user, !self.users.exists_one(other,
+                    other.name == user.name))[0].name])'
+                  rule: '!has(self.users) || self.users.all(user, self.users.exists_one(other,
+                    other.name == user.name))'
+                - messageExpression: '''spec.auth.roles lists %s more than once: merge
+                    the entries''.format([self.roles.filter(role, !self.roles.exists_one(other,
+                    other.name == role.name))[0].name])'
+                  rule: '!has(self.roles) || self.roles.all(role, self.roles.exists_one(other,
+                    other.name == role.name))'
+                - messageExpression: '''spec.auth.users refers to the unknown role
+                    %s: add it to spec.auth.roles''.format([self.users.map(user, has(user.roles),
+                    user.roles.filter(name, name != ''root'' && !(has(self.roles)
+                    && self.roles.exists(role, role.name == name)))).filter(names,
+                    names.size() > 0)[0][0]])'
+                  rule: '!has(self.users) || self.users.all(user, !has(user.roles)
+                    || user.roles.all(name, name == ''root'' || has(self.roles) &&
+                    self.roles.exists(role, role.name == name)))'
               autoCompaction:
                 default:
                   mode: Periodic
-                  retention: '0'
+                  retention: "0"
                 description: Automatic compaction of key history. Disabled by default.
                 properties:
                   mode:
                     default: Periodic
-                    description: '`Periodic` (default) retains history for a duration. `Revision` retains a number of revisions. Changing it triggers a rolling update.'
+                    description: '`Periodic` (default) retains history for a duration.
+                      `Revision` retains a number of revisions. Changing it triggers
+                      a rolling update.'
                     enum:
                     - Periodic
                     - Revision
                     type: string
                   retention:
-                    default: '0'
-                    description: History to retain. For `Periodic`, a duration such as `30m` or `8h`, or a number of hours. For `Revision`, a number of revisions. Defaults to `0`, which disables compaction. Changing it triggers a rolling update.
+                    default: "0"
+                    description: History to retain. For `Periodic`, a duration such
+                      as `30m` or `8h`, or a number of hours. For `Revision`, a number
+                      of revisions. Defaults to `0`, which disables compaction. Changing
+                      it triggers a rolling update.
                     maxLength: 32
                     minLength: 1
                     pattern: ^([0-9]+|([0-9]+(\.[0-9]+)?(ms|s|m|h))+)$
@@ -2583,24 +3253,33 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .retention
-                  messageExpression: '''spec.autoCompaction.retention is '' + self.retention + '': with mode Revision it must be a number of revisions, such as 10000'''
+                  messageExpression: '''spec.autoCompaction.retention is '' + self.retention
+                    + '': with mode Revision it must be a number of revisions, such
+                    as 10000'''
                   reason: FieldValueInvalid
                   rule: self.mode != 'Revision' || self.retention.matches('^[0-9]+$')
               bootstrap:
                 default:
                   static: {}
-                description: How the initial members discover each other, and where the initial data comes from. Set one discovery method; defaults to `static`. The method is immutable, and not used once `status.clusterId` is set.
+                description: How the initial members discover each other, and where
+                  the initial data comes from. Set one discovery method; defaults
+                  to `static`. The method is immutable, and not used once `status.clusterId`
+                  is set.
                 properties:
                   discovery:
-                    description: Registers the initial members with a discovery service. Set exactly one of `url`, `etcd` and `service`. Immutable.
+                    description: Registers the initial members with a discovery service.
+                      Set exactly one of `url`, `etcd` and `service`. Immutable.
                     nullable: true
                     properties:
                       etcd:
-                        description: Uses etcd v3 discovery through an existing etcd or Kvorum cluster. Immutable.
+                        description: Uses etcd v3 discovery through an existing etcd
+                          or Kvorum cluster. Immutable.
                         nullable: true
                         properties:
                           endpoints:
-                            description: Client endpoints of the discovery cluster, such as `10.0.0.9:2379` or `https://etcd.example.com:2379`. Immutable.
+                            description: Client endpoints of the discovery cluster,
+                              such as `10.0.0.9:2379` or `https://etcd.example.com:2379`.
+                              Immutable.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -2609,16 +3288,22 @@ spec:
                             minItems: 1
                             type: array
                             x-kubernetes-validations:
-                            - messageExpression: '''spec.bootstrap.discovery.etcd.endpoints mixes '' + self.filter(endpoint, endpoint.startsWith(''http:''))[0] + '' and '' + self.filter(endpoint, endpoint.startsWith(''https:''))[0] + '': all endpoints must use the same scheme'''
+                            - messageExpression: '''spec.bootstrap.discovery.etcd.endpoints
+                                mixes '' + self.filter(endpoint, endpoint.startsWith(''http:''))[0]
+                                + '' and '' + self.filter(endpoint, endpoint.startsWith(''https:''))[0]
+                                + '': all endpoints must use the same scheme'''
                               reason: FieldValueInvalid
-                              rule: '!self.exists(endpoint, endpoint.startsWith(''http:'')) || !self.exists(endpoint, endpoint.startsWith(''https:''))'
+                              rule: '!self.exists(endpoint, endpoint.startsWith(''http:''))
+                                || !self.exists(endpoint, endpoint.startsWith(''https:''))'
                           token:
-                            description: Discovery token. The key `/_etcd/registry/TOKEN/_config/size` must equal `replicas`. Immutable.
+                            description: Discovery token. The key `/_etcd/registry/TOKEN/_config/size`
+                              must equal `replicas`. Immutable.
                             maxLength: 253
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''spec.bootstrap.discovery.etcd.token is '' + self + '': must not contain a slash'''
+                            - messageExpression: '''spec.bootstrap.discovery.etcd.token
+                                is '' + self + '': must not contain a slash'''
                               reason: FieldValueInvalid
                               rule: '!self.contains(''/'')'
                         required:
@@ -2626,33 +3311,45 @@ spec:
                         - token
                         type: object
                       service:
-                        description: Uses a discovery service that the operator runs until bootstrap completes. Set it to `{}`. Immutable.
+                        description: Uses a discovery service that the operator runs
+                          until bootstrap completes. Set it to `{}`. Immutable.
                         nullable: true
                         type: object
                       url:
-                        description: Token URL of an etcd v2 discovery service, such as `http://10.0.0.9:8087/TOKEN`. The token must be unused and its size must equal `replicas`. Immutable.
+                        description: Token URL of an etcd v2 discovery service, such
+                          as `http://10.0.0.9:8087/TOKEN`. The token must be unused
+                          and its size must equal `replicas`. Immutable.
                         maxLength: 1024
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.bootstrap.discovery.url is '' + self + '': must be http[s]://HOST:PORT/PATH/TOKEN'''
+                        - messageExpression: '''spec.bootstrap.discovery.url is ''
+                            + self + '': must be http[s]://HOST:PORT/PATH/TOKEN'''
                           reason: FieldValueInvalid
                           rule: self.matches('^https?://[^/?#]+/[^?#]*[^/?#]/?$')
                     type: object
                     x-kubernetes-validations:
-                    - message: 'spec.bootstrap.discovery is empty: set exactly one of url, etcd and service, such as service: {}'
+                    - message: 'spec.bootstrap.discovery is empty: set exactly one
+                        of url, etcd and service, such as service: {}'
                       reason: FieldValueInvalid
                       rule: has(self.url) || has(self.etcd) || has(self.service)
-                    - messageExpression: '''spec.bootstrap.discovery sets'' + (has(self.url) ? '' url'' : '''') + (has(self.etcd) ? '' etcd'' : '''') + (has(self.service) ? '' service'' : '''') + '': set exactly one of url, etcd and service'''
+                    - messageExpression: '''spec.bootstrap.discovery sets'' + (has(self.url)
+                        ? '' url'' : '''') + (has(self.etcd) ? '' etcd'' : '''') +
+                        (has(self.service) ? '' service'' : '''') + '': set exactly
+                        one of url, etcd and service'''
                       reason: FieldValueInvalid
-                      rule: '[has(self.url), has(self.etcd), has(self.service)].filter(held, held).size() <= 1'
+                      rule: '[has(self.url), has(self.etcd), has(self.service)].filter(held,
+                        held).size() <= 1'
                   migrate:
-                    description: Makes the new cluster a read-only follower of a running etcd, until you promote it. Cannot be added to or removed from an existing cluster.
+                    description: Makes the new cluster a read-only follower of a running
+                      etcd, until you promote it. Cannot be added to or removed from
+                      an existing cluster.
                     nullable: true
                     properties:
                       credentialsSecret:
-                        description: Secret with the `username` and `password` of a source user that has the `root` role.
+                        description: Secret with the `username` and `password` of
+                          a source user that has the `root` role.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2668,36 +3365,55 @@ spec:
                         minItems: 1
                         type: array
                         x-kubernetes-validations:
-                        - message: 'spec.bootstrap.migrate.endpoints: each must be http[s]://HOST:PORT, without credentials or a path'
-                          rule: self.all(endpoint, endpoint.matches('^https?://[^/?#@, ]+:[0-9]+$'))
+                        - message: 'spec.bootstrap.migrate.endpoints: each must be
+                            http[s]://HOST:PORT, without credentials or a path'
+                          rule: self.all(endpoint, endpoint.matches('^https?://[^/?#@,
+                            ]+:[0-9]+$'))
                       fence:
-                        description: Makes the promotion lock the source with a CORRUPT alarm, so that no acknowledged write is left behind. The source's `/health` and `/readyz` fail from then on.
+                        description: Makes the promotion lock the source with a CORRUPT
+                          alarm, so that no acknowledged write is left behind. The
+                          source's `/health` and `/readyz` fail from then on.
                         type: boolean
                       forward:
-                        description: Passes client requests to the source until the promotion, so that clients can move one by one and need not stop. Implies `fence`. Changing it, or the source while it is set, triggers a rolling update. Keep it until `status.migration.switch.mode` is `Finished`, because the way back needs it too.
+                        description: Passes client requests to the source until the
+                          promotion, so that clients can move one by one and need
+                          not stop. Implies `fence`. Changing it, or the source while
+                          it is set, triggers a rolling update. Keep it until `status.migration.switch.mode`
+                          is `Finished`, because the way back needs it too.
                         type: boolean
                       promotionToken:
-                        description: 'Requests the promotion, or `step`: copy `status.migration.promotionToken` here. Without `fence`, stop the source''s writers first. A token allows one attempt, so a refused request never succeeds later.'
+                        description: 'Requests the promotion, or `step`: copy `status.migration.promotionToken`
+                          here. Without `fence`, stop the source''s writers first.
+                          A token allows one attempt, so a refused request never succeeds
+                          later.'
                         maxLength: 64
                         minLength: 1
                         nullable: true
                         type: string
                       standby:
-                        description: Also copies the source's users, roles and lease TTLs, so that the step `Failover` needs nothing from it.
+                        description: Also copies the source's users, roles and lease
+                          TTLs, so that the step `Failover` needs nothing from it.
                         type: boolean
                       step:
-                        description: What `promotionToken` requests. Defaults to the promotion. Changing it alone has no effect.
+                        description: What `promotionToken` requests. Defaults to the
+                          promotion. Changing it alone has no effect.
                         nullable: true
                         properties:
                           acceptLossAfterRevision:
-                            description: 'For `Failover`: confirms the loss of all writes after this revision. Must equal `status.migration.revision`.'
+                            description: 'For `Failover`: confirms the loss of all
+                              writes after this revision. Must equal `status.migration.revision`.'
                             format: int64
-                            maximum: 9007199254740991.0
-                            minimum: 1.0
+                            maximum: 9007199254740991
+                            minimum: 1
                             nullable: true
                             type: integer
                           action:
-                            description: '`Promote` makes this cluster the primary. `Mirror` then unlocks the source and keeps it current. `Return` makes the source the primary again. `Finish` ends the way back and leaves the source locked. `Failover` promotes while the source is lost. `Unlock` aborts an unfinished promotion.'
+                            description: '`Promote` makes this cluster the primary.
+                              `Mirror` then unlocks the source and keeps it current.
+                              `Return` makes the source the primary again. `Finish`
+                              ends the way back and leaves the source locked. `Failover`
+                              promotes while the source is lost. `Unlock` aborts an
+                              unfinished promotion.'
                             enum:
                             - Promote
                             - Mirror
@@ -2707,20 +3423,25 @@ spec:
                             - Unlock
                             type: string
                           clientsCutOff:
-                            description: 'For `Mirror`: confirms that only this cluster and its follower can reach the source.'
+                            description: 'For `Mirror`: confirms that only this cluster
+                              and its follower can reach the source.'
                             type: boolean
                           discardAuthChanges:
-                            description: 'For `Return`: confirms the loss of the changes to users and roles since the promotion.'
+                            description: 'For `Return`: confirms the loss of the changes
+                              to users and roles since the promotion.'
                             type: boolean
                           timeoutSeconds:
-                            description: 'For `Promote` with a fence, and for `Return`: how long writes may wait before the step is aborted. Defaults to 5.'
+                            description: 'For `Promote` with a fence, and for `Return`:
+                              how long writes may wait before the step is aborted.
+                              Defaults to 5.'
                             format: int32
-                            maximum: 60.0
-                            minimum: 1.0
+                            maximum: 60
+                            minimum: 1
                             nullable: true
                             type: integer
                           withoutAuth:
-                            description: 'For `Failover` without `standby` or `forward`: confirms that the source''s users and roles are lost.'
+                            description: 'For `Failover` without `standby` or `forward`:
+                              confirms that the source''s users and roles are lost.'
                             type: boolean
                         required:
                         - action
@@ -2730,21 +3451,24 @@ spec:
                         nullable: true
                         properties:
                           caSecret:
-                            description: Secret whose `ca.crt` verifies the source. Defaults to the public root certificates.
+                            description: Secret whose `ca.crt` verifies the source.
+                              Defaults to the public root certificates.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                           certSecret:
-                            description: Secret with a client certificate in `tls.crt` and `tls.key`.
+                            description: Secret with a client certificate in `tls.crt`
+                              and `tls.key`.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                           serverName:
-                            description: Name to verify in the source's certificate. Defaults to the endpoint's host.
+                            description: Name to verify in the source's certificate.
+                              Defaults to the endpoint's host.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -2754,14 +3478,19 @@ spec:
                     - endpoints
                     type: object
                     x-kubernetes-validations:
-                    - message: spec.bootstrap.migrate.tls is set, but an endpoint uses http; use https or remove tls
+                    - message: spec.bootstrap.migrate.tls is set, but an endpoint
+                        uses http; use https or remove tls
                       rule: '!has(self.tls) || self.endpoints.all(endpoint, endpoint.startsWith(''https:''))'
                   restore:
-                    description: Restores a backup into the new cluster, which refuses clients until then. You can correct the source until the restore has succeeded. Cannot be added to or removed from an existing cluster.
+                    description: Restores a backup into the new cluster, which refuses
+                      clients until then. You can correct the source until the restore
+                      has succeeded. Cannot be added to or removed from an existing
+                      cluster.
                     nullable: true
                     properties:
                       backup:
-                        description: KvorumBackup to restore. The restore waits until it has succeeded.
+                        description: KvorumBackup to restore. The restore waits until
+                          it has succeeded.
                         nullable: true
                         properties:
                           name:
@@ -2774,37 +3503,49 @@ spec:
                         - name
                         type: object
                       backupId:
-                        description: ID of the full backup to restore, as `kvorumctl backup list` shows it.
+                        description: ID of the full backup to restore, as `kvorumctl
+                          backup list` shows it.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       bumpRevision:
                         default: 1000000000
-                        description: Number of revisions to skip beyond the highest one in the store. History is then compacted, so that watchers list again. 0 keeps the revision and the history. Defaults to 1000000000.
+                        description: Number of revisions to skip beyond the highest
+                          one in the store. History is then compacted, so that watchers
+                          list again. 0 keeps the revision and the history. Defaults
+                          to 1000000000.
                         format: int64
-                        maximum: 1000000000000.0
-                        minimum: 0.0
+                        maximum: 1000000000000
+                        minimum: 0
                         type: integer
                       directory:
-                        description: Absolute path of a backup store on this machine. Only for `kvorum-operator local`.
+                        description: Absolute path of a backup store on this machine.
+                          Only for `kvorum-operator local`.
                         maxLength: 1024
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.bootstrap.restore.directory is '' + self + '': must be an absolute path'''
+                        - messageExpression: '''spec.bootstrap.restore.directory is
+                            '' + self + '': must be an absolute path'''
                           rule: self.startsWith('/')
                       history:
-                        description: ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated histories contain the target. Quote it. Needs Kvorum 0.3.
+                        description: ID of the history to restore, as `kvorumctl backup
+                          list` shows it. Required if several unrelated histories
+                          contain the target. Quote it. Needs Kvorum 0.3.
                         maxLength: 64
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.bootstrap.restore.history is '' + self + '': must be 16 lowercase hexadecimal digits, as kvorumctl backup list shows them'''
+                        - messageExpression: '''spec.bootstrap.restore.history is
+                            '' + self + '': must be 16 lowercase hexadecimal digits,
+                            as kvorumctl backup list shows them'''
                           rule: self.matches('^[0-9a-f]{16}$')
                       schedule:
-                        description: KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default. `backupId` and `snapshot` can name anything in its store.
+                        description: KvorumBackupSchedule whose data to restore. Restores
+                          its latest recoverable state by default. `backupId` and
+                          `snapshot` can name anything in its store.
                         nullable: true
                         properties:
                           name:
@@ -2817,47 +3558,60 @@ spec:
                         - name
                         type: object
                       skipHashCheck:
-                        description: Accepts a `snapshot` without a checksum, such as a copy of etcd's `member/snap/db`. Defaults to false.
+                        description: Accepts a `snapshot` without a checksum, such
+                          as a copy of etcd's `member/snap/db`. Defaults to false.
                         type: boolean
                       snapshot:
-                        description: Path of an etcd snapshot relative to the store, such as `etcd/snapshot.db`. Use it for files that `etcdctl snapshot save` or another tool wrote.
+                        description: Path of an etcd snapshot relative to the store,
+                          such as `etcd/snapshot.db`. Use it for files that `etcdctl
+                          snapshot save` or another tool wrote.
                         maxLength: 1024
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.bootstrap.restore.snapshot is '' + self + '': must be a path inside the store, such as etcd/snapshot.db'''
+                        - messageExpression: '''spec.bootstrap.restore.snapshot is
+                            '' + self + '': must be a path inside the store, such
+                            as etcd/snapshot.db'''
                           rule: '!self.matches(''(^|/)[.]{0,2}(/|$)'')'
                       store:
-                        description: Bucket or PVC to restore from. It needs no backup resource, and is only read. Restores the latest recoverable state by default.
+                        description: Bucket or PVC to restore from. It needs no backup
+                          resource, and is only read. Restores the latest recoverable
+                          state by default.
                         nullable: true
                         properties:
                           caSecret:
-                            description: Secret whose `ca.crt` verifies the endpoint. Defaults to the public root certificates.
+                            description: Secret whose `ca.crt` verifies the endpoint.
+                              Defaults to the public root certificates.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                           credentialsSecret:
-                            description: 'Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
+                            description: 'Secret whose keys become environment variables:
+                              `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`,
+                              or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                           encryption:
-                            description: S3 server-side encryption of new objects. Defaults to the bucket's setting.
+                            description: S3 server-side encryption of new objects.
+                              Defaults to the bucket's setting.
                             nullable: true
                             properties:
                               kmsKeyId:
-                                description: ID or ARN of the KMS key. Defaults to the account's key for S3.
+                                description: ID or ARN of the KMS key. Defaults to
+                                  the account's key for S3.
                                 maxLength: 2048
                                 minLength: 1
                                 nullable: true
                                 type: string
                               type:
-                                description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                                description: '`AES256` uses keys managed by S3 (SSE-S3).
+                                  `KMS` uses a KMS key (SSE-KMS).'
                                 enum:
                                 - AES256
                                 - KMS
@@ -2866,135 +3620,187 @@ spec:
                             - type
                             type: object
                             x-kubernetes-validations:
-                            - message: store.encryption.kmsKeyId requires type KMS; change the type or remove the key
+                            - message: store.encryption.kmsKeyId requires type KMS;
+                                change the type or remove the key
                               rule: '!has(self.kmsKeyId) || self.type == ''KMS'''
                           endpoint:
-                            description: URL of a compatible or private service, such as `https://s3.example.com:9000`. Defaults to the cloud provider's endpoint.
+                            description: URL of a compatible or private service, such
+                              as `https://s3.example.com:9000`. Defaults to the cloud
+                              provider's endpoint.
                             maxLength: 1024
                             minLength: 1
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: store.endpoint must be http[s]://HOST[:PORT][/PATH], without credentials or a query
+                            - message: store.endpoint must be http[s]://HOST[:PORT][/PATH],
+                                without credentials or a query
                               rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
                           persistentVolumeClaim:
-                            description: Existing PVC in the same namespace to use instead of an object store.
+                            description: Existing PVC in the same namespace to use
+                              instead of an object store.
                             nullable: true
                             properties:
                               claimName:
-                                description: Name of the PVC. The operator never creates or deletes it.
+                                description: Name of the PVC. The operator never creates
+                                  or deletes it.
                                 maxLength: 253
                                 minLength: 1
                                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                                 type: string
                               path:
-                                description: Relative path in the volume, such as `prod/db`. Defaults to the volume's root.
+                                description: Relative path in the volume, such as
+                                  `prod/db`. Defaults to the volume's root.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''store.persistentVolumeClaim.path is '' + self + '': must be a relative path such as prod/db, with no part that starts with a dot'''
+                                - messageExpression: '''store.persistentVolumeClaim.path
+                                    is '' + self + '': must be a relative path such
+                                    as prod/db, with no part that starts with a dot'''
                                   rule: self.matches('^[-A-Za-z0-9_][-A-Za-z0-9_.]*(/[-A-Za-z0-9_][-A-Za-z0-9_.]*)*$')
                             required:
                             - claimName
                             type: object
                           region:
-                            description: Region of the S3 bucket. Defaults to the variable `AWS_REGION`, or else `us-east-1`.
+                            description: Region of the S3 bucket. Defaults to the
+                              variable `AWS_REGION`, or else `us-east-1`.
                             maxLength: 64
                             minLength: 1
                             nullable: true
                             pattern: ^[-A-Za-z0-9_]+$
                             type: string
                           timeoutSeconds:
-                            description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                            description: Seconds that a request to an object store
+                              may stall. Raise it for a slow link. Defaults to 30.
                             format: int32
-                            maximum: 3600.0
-                            minimum: 1.0
+                            maximum: 3600
+                            minimum: 1
                             nullable: true
                             type: integer
                           url:
-                            description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
+                            description: 'Bucket and prefix: `s3://BUCKET/PREFIX`,
+                              `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give
+                              each cluster its own prefix.'
                             maxLength: 1024
                             minLength: 1
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, without credentials or a query
+                            - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX
+                                or az://CONTAINER/PREFIX, without credentials or a
+                                query
                               rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                           virtualHostedStyle:
                             default: false
-                            description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                            description: Addresses the S3 bucket by host name instead
+                              of by path. Leave the bucket out of `endpoint`, because
+                              it is added to the host name. Defaults to false.
                             type: boolean
                           workloadIdentity:
                             default: false
-                            description: Gets credentials from the cloud identity of `pod.serviceAccountName` or of the node. Defaults to false.
+                            description: Gets credentials from the cloud identity
+                              of `pod.serviceAccountName` or of the node. Defaults
+                              to false.
                             type: boolean
                         type: object
                         x-kubernetes-validations:
                         - message: set exactly one of store.url and store.persistentVolumeClaim
                           rule: has(self.url) != has(self.persistentVolumeClaim)
-                        - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity require store.url; remove them
-                          rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret) || has(self.caSecret) || self.workloadIdentity)
-                        - message: 'store.url needs credentials: set store.credentialsSecret or store.workloadIdentity'
-                          rule: '!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity'
-                        - message: store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead
-                          rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith(''s3://''))'
+                        - message: store.endpoint, credentialsSecret, caSecret and
+                            workloadIdentity require store.url; remove them
+                          rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret)
+                            || has(self.caSecret) || self.workloadIdentity)
+                        - message: 'store.url needs credentials: set store.credentialsSecret
+                            or store.workloadIdentity'
+                          rule: '!has(self.url) || has(self.credentialsSecret) ||
+                            self.workloadIdentity'
+                        - message: store.region, encryption and virtualHostedStyle
+                            require an s3:// URL; remove them and configure the bucket
+                            or volume instead
+                          rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle)
+                            || (has(self.url) && self.url.startsWith(''s3://''))'
                       toRevision:
-                        description: Last revision to restore. It must be inside the store's recoverable window.
+                        description: Last revision to restore. It must be inside the
+                          store's recoverable window.
                         format: int64
-                        maximum: 9007199254740991.0
-                        minimum: 1.0
+                        maximum: 9007199254740991
+                        minimum: 1
                         nullable: true
                         type: integer
                       toTime:
-                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window, and outside its gaps.
+                        description: Point in time to restore, in RFC 3339 format,
+                          such as `2026-03-01T09:30:00Z`. It must be inside the store's
+                          recoverable window, and outside its gaps.
                         format: date-time
                         maxLength: 64
                         nullable: true
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: spec.bootstrap.restore must set exactly one of backup, schedule, store and directory
-                      rule: '[has(self.backup), has(self.schedule), has(self.store), has(self.directory)].filter(set, set).size() == 1'
-                    - messageExpression: '''spec.bootstrap.restore sets'' + (has(self.backup) ? '' backup'' : '''') + (has(self.backupId) ? '' backupId'' : '''') + (has(self.snapshot) ? '' snapshot'' : '''') + (has(self.toRevision) ? '' toRevision'' : '''') + (has(self.toTime) ? '' toTime'' : '''') + '': each selects the state to restore; keep one'''
-                      rule: '[has(self.backup), has(self.backupId), has(self.snapshot), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1'
-                    - messageExpression: '''spec.bootstrap.restore.history is '' + self.history + '': backup, backupId and snapshot already select the data; remove it'''
-                      rule: '!has(self.history) || !(has(self.backup) || has(self.backupId) || has(self.snapshot))'
-                    - message: 'spec.bootstrap.restore.skipHashCheck is true: it applies only to a snapshot; remove it'
+                    - message: spec.bootstrap.restore must set exactly one of backup,
+                        schedule, store and directory
+                      rule: '[has(self.backup), has(self.schedule), has(self.store),
+                        has(self.directory)].filter(set, set).size() == 1'
+                    - messageExpression: '''spec.bootstrap.restore sets'' + (has(self.backup)
+                        ? '' backup'' : '''') + (has(self.backupId) ? '' backupId''
+                        : '''') + (has(self.snapshot) ? '' snapshot'' : '''') + (has(self.toRevision)
+                        ? '' toRevision'' : '''') + (has(self.toTime) ? '' toTime''
+                        : '''') + '': each selects the state to restore; keep one'''
+                      rule: '[has(self.backup), has(self.backupId), has(self.snapshot),
+                        has(self.toRevision), has(self.toTime)].filter(set, set).size()
+                        <= 1'
+                    - messageExpression: '''spec.bootstrap.restore.history is '' +
+                        self.history + '': backup, backupId and snapshot already select
+                        the data; remove it'''
+                      rule: '!has(self.history) || !(has(self.backup) || has(self.backupId)
+                        || has(self.snapshot))'
+                    - message: 'spec.bootstrap.restore.skipHashCheck is true: it applies
+                        only to a snapshot; remove it'
                       rule: has(self.snapshot) || !has(self.skipHashCheck) || !self.skipHashCheck
                   srv:
-                    description: Discovers the initial members from `_etcd-server._tcp` DNS SRV records, which must list exactly `replicas` members. Set exactly one of `domain` and `own`. Immutable.
+                    description: Discovers the initial members from `_etcd-server._tcp`
+                      DNS SRV records, which must list exactly `replicas` members.
+                      Set exactly one of `domain` and `own`. Immutable.
                     nullable: true
                     properties:
                       domain:
-                        description: Domain whose `_etcd-server._tcp.DOMAIN` records point to the members' peer ports. Immutable.
+                        description: Domain whose `_etcd-server._tcp.DOMAIN` records
+                          point to the members' peer ports. Immutable.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.bootstrap.srv.domain is '' + self + '': must be a domain such as cluster.example.com'''
+                        - messageExpression: '''spec.bootstrap.srv.domain is '' +
+                            self + '': must be a domain such as cluster.example.com'''
                           reason: FieldValueInvalid
                           rule: self.matches('^[A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?([.][A-Za-z0-9_]([-A-Za-z0-9_]*[A-Za-z0-9_])?)*$')
                       own:
-                        description: 'Uses operator-managed records: the headless Service on Kubernetes, or a built-in DNS server in local mode. Set it to `{}`. Immutable.'
+                        description: 'Uses operator-managed records: the headless
+                          Service on Kubernetes, or a built-in DNS server in local
+                          mode. Set it to `{}`. Immutable.'
                         nullable: true
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: 'spec.bootstrap.srv is empty: set exactly one of domain and own, such as own: {}'
+                    - message: 'spec.bootstrap.srv is empty: set exactly one of domain
+                        and own, such as own: {}'
                       reason: FieldValueInvalid
                       rule: has(self.domain) || has(self.own)
-                    - message: 'spec.bootstrap.srv sets domain and own: set exactly one of domain and own'
+                    - message: 'spec.bootstrap.srv sets domain and own: set exactly
+                        one of domain and own'
                       reason: FieldValueInvalid
                       rule: '!has(self.domain) || !has(self.own)'
                   static:
-                    description: Starts each initial member with the full member list. Set it to `{}`. Immutable.
+                    description: Starts each initial member with the full member list.
+                      Set it to `{}`. Immutable.
                     nullable: true
                     type: object
                   transferPod:
-                    description: Settings for the Pods that run `restore` or `migrate`. Defaults to the `pod` of the referenced backup or schedule. Changing it restarts the transfer, but no member.
+                    description: Settings for the Pods that run `restore` or `migrate`.
+                      Defaults to the `pod` of the referenced backup or schedule.
+                      Changing it restarts the transfer, but no member.
                     nullable: true
                     properties:
                       affinity:
@@ -3043,8 +3849,8 @@ spec:
                                       type: object
                                     weight:
                                       format: int32
-                                      maximum: 2147483647.0
-                                      minimum: -2147483648.0
+                                      maximum: 2147483647
+                                      minimum: -2147483648
                                       type: integer
                                   required:
                                   - preference
@@ -3166,8 +3972,8 @@ spec:
                                       type: object
                                     weight:
                                       format: int32
-                                      maximum: 2147483647.0
-                                      minimum: -2147483648.0
+                                      maximum: 2147483647
+                                      minimum: -2147483648
                                       type: integer
                                   required:
                                   - podAffinityTerm
@@ -3314,8 +4120,8 @@ spec:
                                       type: object
                                     weight:
                                       format: int32
-                                      maximum: 2147483647.0
-                                      minimum: -2147483648.0
+                                      maximum: 2147483647
+                                      minimum: -2147483648
                                       type: integer
                                   required:
                                   - podAffinityTerm
@@ -3474,7 +4280,8 @@ spec:
                         maxItems: 32
                         type: array
                       image:
-                        description: Container image with `kvorumctl`. Defaults to the image of the cluster's members.
+                        description: Container image with `kvorumctl`. Defaults to
+                          the image of the cluster's members.
                         maxLength: 512
                         minLength: 1
                         nullable: true
@@ -3482,13 +4289,15 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Extra Pod labels. The operator's labels take precedence, and labels under `kvorum.dev/` are ignored.
+                        description: Extra Pod labels. The operator's labels take
+                          precedence, and labels under `kvorum.dev/` are ignored.
                         maxProperties: 32
                         type: object
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: Labels that a node must have to run the Pod. Defaults to the cluster's node selector.
+                        description: Labels that a node must have to run the Pod.
+                          Defaults to the cluster's node selector.
                         maxProperties: 32
                         type: object
                       priorityClassName:
@@ -3498,7 +4307,8 @@ spec:
                         nullable: true
                         type: string
                       resources:
-                        description: CPU and memory requests and limits. Defaults to requests of `50m` and `128Mi`, without limits.
+                        description: CPU and memory requests and limits. Defaults
+                          to requests of `50m` and `128Mi`, without limits.
                         nullable: true
                         properties:
                           claims:
@@ -3514,23 +4324,116 @@ spec:
                             type: array
                           limits:
                             additionalProperties:
-                              description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                              description: "Quantity is a fixed-point representation
+                                of a number. It provides convenient marshaling/unmarshaling
+                                in JSON and YAML, in addition to String() and AsInt64()
+                                accessors.\n\nThe serialization format is:\n\n```
+                                <quantity>        ::= <signedNumber><suffix>\n\n\t(Note
+                                that <suffix> may be empty, from the \"\" case in
+                                <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ...
+                                | 9 <digits>          ::= <digit> | <digit><digits>
+                                <number>          ::= <digits> | <digits>.<digits>
+                                | <digits>. | .<digits> <sign>            ::= \"+\"
+                                | \"-\" <signedNumber>    ::= <number> | <sign><number>
+                                <suffix>          ::= <binarySI> | <decimalExponent>
+                                | <decimalSI> <binarySI>        ::= Ki | Mi | Gi |
+                                Ti | Pi | Ei\n\n\t(International System of units;
+                                See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                                that 1024 = 1Ki but 1000 = 1k; I didn't choose the
+                                capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber>
+                                | \"E\" <signedNumber> ```\n\nNo matter which of the
+                                three exponent forms is used, no quantity may represent
+                                a number greater than 2^63-1 in magnitude, nor may
+                                it have more than 3 decimal places. Numbers larger
+                                or more precise will be capped or rounded up. (E.g.:
+                                0.1m will rounded up to 1m.) This may be extended
+                                in the future if we require larger or smaller quantities.\n\nWhen
+                                a Quantity is parsed from a string, it will remember
+                                the type of suffix it had, and will use the same type
+                                again when it is serialized.\n\nBefore serializing,
+                                Quantity will be put in \"canonical form\". This means
+                                that Exponent/suffix will be adjusted up or down (with
+                                a corresponding increase or decrease in Mantissa)
+                                such that:\n\n- No precision is lost - No fractional
+                                digits will be emitted - The exponent (or suffix)
+                                is as large as possible.\n\nThe sign will be omitted
+                                unless the number is negative.\n\nExamples:\n\n- 1.5
+                                will be serialized as \"1500m\" - 1.5Gi will be serialized
+                                as \"1536Mi\"\n\nNote that the quantity will NEVER
+                                be internally represented by a floating point number.
+                                That is the whole point of this exercise.\n\nNon-canonical
+                                values will still parse as long as they are well formed,
+                                but will be re-emitted in their canonical form. (So
+                                always use canonical form, or don't diff.)\n\nThis
+                                format is intended to make it difficult to use these
+                                numbers without writing some sort of special handling
+                                code in the hopes that that will cause implementors
+                                to also use a fixed point implementation."
                               x-kubernetes-int-or-string: true
                             type: object
                           requests:
                             additionalProperties:
-                              description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                              description: "Quantity is a fixed-point representation
+                                of a number. It provides convenient marshaling/unmarshaling
+                                in JSON and YAML, in addition to String() and AsInt64()
+                                accessors.\n\nThe serialization format is:\n\n```
+                                <quantity>        ::= <signedNumber><suffix>\n\n\t(Note
+                                that <suffix> may be empty, from the \"\" case in
+                                <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ...
+                                | 9 <digits>          ::= <digit> | <digit><digits>
+                                <number>          ::= <digits> | <digits>.<digits>
+                                | <digits>. | .<digits> <sign>            ::= \"+\"
+                                | \"-\" <signedNumber>    ::= <number> | <sign><number>
+                                <suffix>          ::= <binarySI> | <decimalExponent>
+                                | <decimalSI> <binarySI>        ::= Ki | Mi | Gi |
+                                Ti | Pi | Ei\n\n\t(International System of units;
+                                See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                                that 1024 = 1Ki but 1000 = 1k; I didn't choose the
+                                capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber>
+                                | \"E\" <signedNumber> ```\n\nNo matter which of the
+                                three exponent forms is used, no quantity may represent
+                                a number greater than 2^63-1 in magnitude, nor may
+                                it have more than 3 decimal places. Numbers larger
+                                or more precise will be capped or rounded up. (E.g.:
+                                0.1m will rounded up to 1m.) This may be extended
+                                in the future if we require larger or smaller quantities.\n\nWhen
+                                a Quantity is parsed from a string, it will remember
+                                the type of suffix it had, and will use the same type
+                                again when it is serialized.\n\nBefore serializing,
+                                Quantity will be put in \"canonical form\". This means
+                                that Exponent/suffix will be adjusted up or down (with
+                                a corresponding increase or decrease in Mantissa)
+                                such that:\n\n- No precision is lost - No fractional
+                                digits will be emitted - The exponent (or suffix)
+                                is as large as possible.\n\nThe sign will be omitted
+                                unless the number is negative.\n\nExamples:\n\n- 1.5
+                                will be serialized as \"1500m\" - 1.5Gi will be serialized
+                                as \"1536Mi\"\n\nNote that the quantity will NEVER
+                                be internally represented by a floating point number.
+                                That is the whole point of this exercise.\n\nNon-canonical
+                                values will still parse as long as they are well formed,
+                                but will be re-emitted in their canonical form. (So
+                                always use canonical form, or don't diff.)\n\nThis
+                                format is intended to make it difficult to use these
+                                numbers without writing some sort of special handling
+                                code in the hopes that that will cause implementors
+                                to also use a fixed point implementation."
                               x-kubernetes-int-or-string: true
                             type: object
                         type: object
                       serviceAccountName:
-                        description: ServiceAccount of the Pod, for workload identity. Defaults to that of the cluster's members. Its Kubernetes API token is never mounted.
+                        description: ServiceAccount of the Pod, for workload identity.
+                          Defaults to that of the cluster's members. Its Kubernetes
+                          API token is never mounted.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       tolerations:
-                        description: Node taints that the Pod tolerates. Defaults to the cluster's tolerations.
+                        description: Node taints that the Pod tolerates. Defaults
+                          to the cluster's tolerations.
                         items:
                           properties:
                             effect:
@@ -3553,104 +4456,151 @@ spec:
                 - message: 'spec.bootstrap sets restore and migrate: keep one'
                   reason: FieldValueInvalid
                   rule: '!has(self.restore) || !has(self.migrate)'
-                - message: 'spec.bootstrap is empty: set exactly one of static, discovery and srv, such as static: {}'
+                - message: 'spec.bootstrap is empty: set exactly one of static, discovery
+                    and srv, such as static: {}'
                   reason: FieldValueInvalid
-                  rule: has(self.static) || has(self.discovery) || has(self.srv) || has(self.restore) || has(self.migrate)
-                - messageExpression: '''spec.bootstrap sets'' + (has(self.static) ? '' static'' : '''') + (has(self.discovery) ? '' discovery'' : '''') + (has(self.srv) ? '' srv'' : '''') + '': set exactly one of static, discovery and srv'''
+                  rule: has(self.static) || has(self.discovery) || has(self.srv) ||
+                    has(self.restore) || has(self.migrate)
+                - messageExpression: '''spec.bootstrap sets'' + (has(self.static)
+                    ? '' static'' : '''') + (has(self.discovery) ? '' discovery''
+                    : '''') + (has(self.srv) ? '' srv'' : '''') + '': set exactly
+                    one of static, discovery and srv'''
                   reason: FieldValueInvalid
-                  rule: '[has(self.static), has(self.discovery), has(self.srv)].filter(held, held).size() <= 1'
-                - messageExpression: '''spec.bootstrap.'' + (has(self.restore) && !has(oldSelf.restore) ? ''restore'' : ''migrate'') + '' cannot be added to an existing cluster; create a new cluster with it'''
+                  rule: '[has(self.static), has(self.discovery), has(self.srv)].filter(held,
+                    held).size() <= 1'
+                - messageExpression: '''spec.bootstrap.'' + (has(self.restore) &&
+                    !has(oldSelf.restore) ? ''restore'' : ''migrate'') + '' cannot
+                    be added to an existing cluster; create a new cluster with it'''
                   reason: FieldValueForbidden
-                  rule: (has(oldSelf.restore) || !has(self.restore)) && (has(oldSelf.migrate) || !has(self.migrate))
-                - messageExpression: '''spec.bootstrap.'' + (has(oldSelf.restore) ? ''restore'' : ''migrate'') + '' cannot be removed; keep it, because its source is not read once the data is imported'''
+                  rule: (has(oldSelf.restore) || !has(self.restore)) && (has(oldSelf.migrate)
+                    || !has(self.migrate))
+                - messageExpression: '''spec.bootstrap.'' + (has(oldSelf.restore)
+                    ? ''restore'' : ''migrate'') + '' cannot be removed; keep it,
+                    because its source is not read once the data is imported'''
                   reason: FieldValueForbidden
-                  rule: (has(self.restore) || !has(oldSelf.restore)) && (has(self.migrate) || !has(oldSelf.migrate))
-                - messageExpression: '''spec.bootstrap is %s: the field is immutable; revert it to %s''.format([self, oldSelf].map(way, has(way.srv) ? (has(way.srv.domain) ? ''srv.domain '' + way.srv.domain : ''srv.own'') : has(way.discovery) ? (has(way.discovery.url) ? ''discovery.url '' + way.discovery.url : has(way.discovery.etcd) ? ''discovery.etcd '' + way.discovery.etcd.token + '' at '' + way.discovery.etcd.endpoints.join('','') : ''discovery.service'') : ''static''))'
+                  rule: (has(self.restore) || !has(oldSelf.restore)) && (has(self.migrate)
+                    || !has(oldSelf.migrate))
+                - messageExpression: '''spec.bootstrap is %s: the field is immutable;
+                    revert it to %s''.format([self, oldSelf].map(way, has(way.srv)
+                    ? (has(way.srv.domain) ? ''srv.domain '' + way.srv.domain : ''srv.own'')
+                    : has(way.discovery) ? (has(way.discovery.url) ? ''discovery.url
+                    '' + way.discovery.url : has(way.discovery.etcd) ? ''discovery.etcd
+                    '' + way.discovery.etcd.token + '' at '' + way.discovery.etcd.endpoints.join('','')
+                    : ''discovery.service'') : ''static''))'
                   reason: FieldValueForbidden
-                  rule: has(self.discovery) == has(oldSelf.discovery) && has(self.srv) == has(oldSelf.srv) && (!has(self.discovery) || self.discovery == oldSelf.discovery) && (!has(self.srv) || self.srv == oldSelf.srv)
+                  rule: has(self.discovery) == has(oldSelf.discovery) && has(self.srv)
+                    == has(oldSelf.srv) && (!has(self.discovery) || self.discovery
+                    == oldSelf.discovery) && (!has(self.srv) || self.srv == oldSelf.srv)
               connectionSecrets:
-                description: Secrets with endpoints, certificates and passwords under the key names that a client expects. The operator keeps them current. Changing it does not restart Pods.
+                description: Secrets with endpoints, certificates and passwords under
+                  the key names that a client expects. The operator keeps them current.
+                  Changing it does not restart Pods.
                 items:
                   description: A Secret with what one client needs to connect.
                   properties:
                     gateway:
-                      description: Publishes the certificate without a common name, which the JSON gateway requires. Defaults to false. Changing it does not restart Pods.
+                      description: Publishes the certificate without a common name,
+                        which the JSON gateway requires. Defaults to false. Changing
+                        it does not restart Pods.
                       type: boolean
                     keys:
-                      description: The items to publish, and the key of each. Defaults to `endpoints`, `ca.crt`, `tls.crt`, `tls.key`, `username` and `password`, as far as they apply. Changing it does not restart Pods.
+                      description: The items to publish, and the key of each. Defaults
+                        to `endpoints`, `ca.crt`, `tls.crt`, `tls.key`, `username`
+                        and `password`, as far as they apply. Changing it does not
+                        restart Pods.
                       nullable: true
                       properties:
                         addresses:
-                          description: Key of the same list as `HOST:PORT`, without the scheme. Changing it does not restart Pods.
+                          description: Key of the same list as `HOST:PORT`, without
+                            the scheme. Changing it does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         caCertificate:
-                          description: Key of the CAs that verify the server. Changing it does not restart Pods.
+                          description: Key of the CAs that verify the server. Changing
+                            it does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         certificate:
-                          description: Key of the client certificate. Changing it does not restart Pods.
+                          description: Key of the client certificate. Changing it
+                            does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         endpoints:
-                          description: Key of the client URLs, separated by commas. Changing it does not restart Pods.
+                          description: Key of the client URLs, separated by commas.
+                            Changing it does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         password:
-                          description: Key of the user's password. Changing it does not restart Pods.
+                          description: Key of the user's password. Changing it does
+                            not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         privateKey:
-                          description: Key of the client certificate's private key. Changing it does not restart Pods.
+                          description: Key of the client certificate's private key.
+                            Changing it does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         signingCertificate:
-                          description: Key of the tenant CA, followed by the CAs that verify the server. Members accept client certificates from the tenant CA. Changing it does not restart Pods.
+                          description: Key of the tenant CA, followed by the CAs that
+                            verify the server. Members accept client certificates
+                            from the tenant CA. Changing it does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         signingKey:
-                          description: Key of the tenant CA's private key. Its holder can act as any user, including root, but not as a member. Changing it does not restart Pods.
+                          description: Key of the tenant CA's private key. Its holder
+                            can act as any user, including root, but not as a member.
+                            Changing it does not restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                         username:
-                          description: Key of the user name. Changing it does not restart Pods.
+                          description: Key of the user name. Changing it does not
+                            restart Pods.
                           maxLength: 253
                           minLength: 1
                           nullable: true
                           type: string
                       type: object
                     name:
-                      description: Name of the Secret. Changing it does not restart Pods.
+                      description: Name of the Secret. Changing it does not restart
+                        Pods.
                       maxLength: 253
                       minLength: 1
                       type: string
                     namespace:
-                      description: 'Namespace of the Secret. Defaults to the cluster''s. In another namespace, the operator only fills an existing Secret that has the annotation `kvorum.dev/accept-from: CLUSTER-NAMESPACE/CLUSTER`. Changing it does not restart Pods.'
+                      description: 'Namespace of the Secret. Defaults to the cluster''s.
+                        In another namespace, the operator only fills an existing
+                        Secret that has the annotation `kvorum.dev/accept-from: CLUSTER-NAMESPACE/CLUSTER`.
+                        Changing it does not restart Pods.'
                       maxLength: 63
                       minLength: 1
                       nullable: true
                       type: string
                       x-kubernetes-validations:
-                      - messageExpression: '''spec.connectionSecrets has the namespace %s: a namespace consists of lowercase letters, digits and dashes''.format([self])'
+                      - messageExpression: '''spec.connectionSecrets has the namespace
+                          %s: a namespace consists of lowercase letters, digits and
+                          dashes''.format([self])'
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                     user:
-                      description: '`root` or a user in `spec.auth.users`, whose password or certificate is published. Unless it is a `Certificate` user, the certificate is the shared one. Changing it does not restart Pods.'
+                      description: '`root` or a user in `spec.auth.users`, whose password
+                        or certificate is published. Unless it is a `Certificate`
+                        user, the certificate is the shared one. Changing it does
+                        not restart Pods.'
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -3659,85 +4609,120 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - messageExpression: '''spec.connectionSecrets has the name %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                  - messageExpression: '''spec.connectionSecrets has the name %s:
+                      a Secret name consists of lowercase letters, digits, dashes
+                      and dots''.format([self.name])'
                     rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                 maxItems: 64
                 type: array
               corruptionCheck:
                 default:
                   intervalSeconds: 14400
-                description: Periodic comparison of the members' data hashes. A member that differs from the majority is quarantined and replaced like any failed member.
+                description: Periodic comparison of the members' data hashes. A member
+                  that differs from the majority is quarantined and replaced like
+                  any failed member.
                 properties:
                   intervalSeconds:
                     default: 14400
-                    description: Interval between checks, in seconds. Each check reads all data on every member. 0 disables it. Defaults to 14400 (4 hours). Changing it triggers a rolling update.
+                    description: Interval between checks, in seconds. Each check reads
+                      all data on every member. 0 disables it. Defaults to 14400 (4
+                      hours). Changing it triggers a rolling update.
                     format: int32
-                    maximum: 604800.0
-                    minimum: 0.0
+                    maximum: 604800
+                    minimum: 0
                     type: integer
                 type: object
               deletionProtection:
                 default: false
-                description: Makes the API server reject deletion of this cluster. Requires the admission policy from the operator chart. Defaults to false. Changing it does not restart Pods.
+                description: Makes the API server reject deletion of this cluster.
+                  Requires the admission policy from the operator chart. Defaults
+                  to false. Changing it does not restart Pods.
                 type: boolean
               featureLevel:
-                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is Kvorum 0.2, and 2 is Kvorum 0.3. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
+                description: 'Highest feature level the cluster may enable: 0 is Kvorum
+                  0.1, 1 is Kvorum 0.2, and 2 is Kvorum 0.3. If unset, the level rises
+                  as soon as all members support it. Set it to the current level before
+                  an upgrade to keep rollback possible. A raised level cannot be lowered.
+                  Changing it triggers a rolling update.'
                 format: int32
-                maximum: 2.0
-                minimum: 0.0
+                maximum: 2
+                minimum: 0
                 nullable: true
                 type: integer
               headlessService:
-                description: Settings for the headless Service, `NAME-members`, which gives each member its DNS name.
+                description: Settings for the headless Service, `NAME-members`, which
+                  gives each member its DNS name.
                 nullable: true
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Extra annotations of the Service. Changing it does not restart Pods.
+                    description: Extra annotations of the Service. Changing it does
+                      not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.headlessService.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.headlessService.annotations has the
+                        invalid key %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
-                    - messageExpression: '''spec.headlessService.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                    - messageExpression: '''spec.headlessService.annotations sets
+                        %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item,
+                        item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   labels:
                     additionalProperties:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
                       type: string
-                    description: Extra labels of the Service. The operator's labels take precedence. Changing it does not restart Pods.
+                    description: Extra labels of the Service. The operator's labels
+                      take precedence. Changing it does not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.headlessService.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.headlessService.labels has the invalid
+                        key %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
-                    - messageExpression: '''spec.headlessService.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                    - messageExpression: '''spec.headlessService.labels sets %s: the
+                        prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item,
+                        item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                 type: object
               hibernate:
                 default: false
-                description: Stops all members, the leader last, and keeps their PVCs. Set it back to false to start them again. Defaults to false. This is a full shutdown, not a rolling update.
+                description: Stops all members, the leader last, and keeps their PVCs.
+                  Set it back to false to start them again. Defaults to false. This
+                  is a full shutdown, not a rolling update.
                 type: boolean
               image:
-                description: Container image of the members. Defaults to the operator's server image at the time the cluster was created (`status.image`), so upgrading the operator does not restart members. Changing it triggers a rolling update.
+                description: Container image of the members. Defaults to the operator's
+                  server image at the time the cluster was created (`status.image`),
+                  so upgrading the operator does not restart members. Changing it
+                  triggers a rolling update.
                 maxLength: 512
                 minLength: 1
                 nullable: true
                 type: string
               membership:
                 default: Managed
-                description: Who may add, remove, promote and update members. `Managed` (default) allows only the operator, which is required for a `Lossless` recovery verdict. `Open` allows any client, as etcd does; the operator leaves members it did not create alone. Changing it triggers a rolling update.
+                description: Who may add, remove, promote and update members. `Managed`
+                  (default) allows only the operator, which is required for a `Lossless`
+                  recovery verdict. `Open` allows any client, as etcd does; the operator
+                  leaves members it did not create alone. Changing it triggers a rolling
+                  update.
                 enum:
                 - Managed
                 - Open
                 type: string
               networkPolicy:
-                description: Creates a NetworkPolicy that admits only members to the peer port. The other ports also admit the operator, its backup and restore Pods, and the listed sources. Disabled by default.
+                description: Creates a NetworkPolicy that admits only members to the
+                  peer port. The other ports also admit the operator, its backup and
+                  restore Pods, and the listed sources. Disabled by default.
                 nullable: true
                 properties:
                   clients:
-                    description: Sources that may use the client port and the metrics port. Defaults to none. Changing it does not restart Pods.
+                    description: Sources that may use the client port and the metrics
+                      port. Defaults to none. Changing it does not restart Pods.
                     items:
                       properties:
                         ipBlock:
@@ -3802,12 +4787,19 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''each entry of spec.networkPolicy.clients needs either selectors (podSelector, namespaceSelector) or an ipBlock'''
-                      rule: self.all(item, has(item.ipBlock) != (has(item.podSelector) || has(item.namespaceSelector)))
-                    - messageExpression: '''spec.networkPolicy.clients has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))[0].ipBlock.cidr])'
+                    - messageExpression: '''each entry of spec.networkPolicy.clients
+                        needs either selectors (podSelector, namespaceSelector) or
+                        an ipBlock'''
+                      rule: self.all(item, has(item.ipBlock) != (has(item.podSelector)
+                        || has(item.namespaceSelector)))
+                    - messageExpression: '''spec.networkPolicy.clients has the range
+                        %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item,
+                        has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))[0].ipBlock.cidr])'
                       rule: '!self.exists(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))'
                   metrics:
-                    description: Sources that may use only the metrics port, such as Prometheus. Defaults to none. Changing it does not restart Pods.
+                    description: Sources that may use only the metrics port, such
+                      as Prometheus. Defaults to none. Changing it does not restart
+                      Pods.
                     items:
                       properties:
                         ipBlock:
@@ -3872,20 +4864,29 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''each entry of spec.networkPolicy.metrics needs either selectors (podSelector, namespaceSelector) or an ipBlock'''
-                      rule: self.all(item, has(item.ipBlock) != (has(item.podSelector) || has(item.namespaceSelector)))
-                    - messageExpression: '''spec.networkPolicy.metrics has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))[0].ipBlock.cidr])'
+                    - messageExpression: '''each entry of spec.networkPolicy.metrics
+                        needs either selectors (podSelector, namespaceSelector) or
+                        an ipBlock'''
+                      rule: self.all(item, has(item.ipBlock) != (has(item.podSelector)
+                        || has(item.namespaceSelector)))
+                    - messageExpression: '''spec.networkPolicy.metrics has the range
+                        %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item,
+                        has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))[0].ipBlock.cidr])'
                       rule: '!self.exists(item, has(item.ipBlock) && !isCIDR(item.ipBlock.cidr))'
                 type: object
               paused:
                 default: false
-                description: Stops the operator from making changes. Members keep serving. Defaults to false. Changing it does not restart Pods.
+                description: Stops the operator from making changes. Members keep
+                  serving. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               pod:
-                description: Settings for the member Pods. Without Kubernetes, only `env` and `extraArgs` apply. Changing anything but labels and annotations triggers a rolling update.
+                description: Settings for the member Pods. Without Kubernetes, only
+                  `env` and `extraArgs` apply. Changing anything but labels and annotations
+                  triggers a rolling update.
                 properties:
                   affinity:
-                    description: Scheduling affinity of the Pods. Changing it triggers a rolling update.
+                    description: Scheduling affinity of the Pods. Changing it triggers
+                      a rolling update.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -3930,8 +4931,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - preference
@@ -4053,8 +5054,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -4201,8 +5202,8 @@ spec:
                                   type: object
                                 weight:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                               required:
                               - podAffinityTerm
@@ -4281,14 +5282,20 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Extra Pod annotations. The operator's annotations take precedence. Changing it does not restart Pods.
+                    description: Extra Pod annotations. The operator's annotations
+                      take precedence. Changing it does not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.pod.annotations has the invalid key
+                        %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
                   containerSecurityContext:
-                    description: 'Security context of the containers that do not have their own. Omitted fields keep their defaults: no privilege escalation, no capabilities and a read-only root file system. Changing it triggers a rolling update.'
+                    description: 'Security context of the containers that do not have
+                      their own. Omitted fields keep their defaults: no privilege
+                      escalation, no capabilities and a read-only root file system.
+                      Changing it triggers a rolling update.'
                     nullable: true
                     properties:
                       allowPrivilegeEscalation:
@@ -4360,7 +5367,9 @@ spec:
                         type: object
                     type: object
                   env:
-                    description: Extra environment variables for the server. Variables for flags that the operator sets, such as `ETCD_SNAPSHOT_COUNT`, are rejected. Changing it triggers a rolling update.
+                    description: Extra environment variables for the server. Variables
+                      for flags that the operator sets, such as `ETCD_SNAPSHOT_COUNT`,
+                      are rejected. Changing it triggers a rolling update.
                     items:
                       properties:
                         name:
@@ -4436,77 +5445,115 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.env sets ETCD_FORCE_NEW_CLUSTER: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
+                    - messageExpression: '''spec.pod.env sets ETCD_FORCE_NEW_CLUSTER:
+                        each member would start its own cluster; remove it and use
+                        spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(variable, variable.name == ''ETCD_FORCE_NEW_CLUSTER'')'
-                    - message: 'spec.pod.env sets ETCD_NAME: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_NAME: the operator manages
+                        this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_NAME'')'
-                    - message: 'spec.pod.env sets ETCD_DATA_DIR: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_DATA_DIR: the operator manages
+                        this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_DATA_DIR'')'
-                    - message: 'spec.pod.env sets ETCD_WAL_DIR: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_WAL_DIR: the operator manages
+                        this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_WAL_DIR'')'
-                    - message: 'spec.pod.env sets ETCD_CONFIG_FILE: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_CONFIG_FILE: the operator manages
+                        this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_CONFIG_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_URLS: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_URLS: the operator
+                        manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_CLIENT_URLS'')'
-                    - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_HTTP_URLS: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_CLIENT_HTTP_URLS: the
+                        operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_CLIENT_HTTP_URLS'')'
-                    - message: 'spec.pod.env sets ETCD_LISTEN_PEER_URLS: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_PEER_URLS: the operator
+                        manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_PEER_URLS'')'
-                    - message: 'spec.pod.env sets ETCD_LISTEN_METRICS_URLS: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_LISTEN_METRICS_URLS: the operator
+                        manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_LISTEN_METRICS_URLS'')'
-                    - message: 'spec.pod.env sets ETCD_ADVERTISE_CLIENT_URLS: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_ADVERTISE_CLIENT_URLS: the
+                        operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_ADVERTISE_CLIENT_URLS'')'
-                    - message: 'spec.pod.env sets ETCD_INITIAL_ADVERTISE_PEER_URLS: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_ADVERTISE_PEER_URLS:
+                        the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_ADVERTISE_PEER_URLS'')'
-                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER: the operator
+                        manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER'')'
-                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER_STATE: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER_STATE: the
+                        operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER_STATE'')'
-                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER_TOKEN: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets ETCD_INITIAL_CLUSTER_TOKEN: the
+                        operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''ETCD_INITIAL_CLUSTER_TOKEN'')'
-                    - message: 'spec.pod.env sets KVORUM_HOLD: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets KVORUM_HOLD: the operator manages
+                        this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_HOLD'')'
-                    - message: 'spec.pod.env sets KVORUM_RECOVER: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets KVORUM_RECOVER: the operator manages
+                        this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_RECOVER'')'
-                    - message: 'spec.pod.env sets KVORUM_SERVICE_CREDENTIALS_FILE: the operator manages this setting; remove it'
+                    - message: 'spec.pod.env sets KVORUM_SERVICE_CREDENTIALS_FILE:
+                        the operator manages this setting; remove it'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_SERVICE_CREDENTIALS_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_HEARTBEAT_INTERVAL: remove it and set spec.timing.heartbeatIntervalMs instead'
+                    - message: 'spec.pod.env sets ETCD_HEARTBEAT_INTERVAL: remove
+                        it and set spec.timing.heartbeatIntervalMs instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_HEARTBEAT_INTERVAL'')'
-                    - message: 'spec.pod.env sets ETCD_ELECTION_TIMEOUT: remove it and set spec.timing.electionTimeoutMs instead'
+                    - message: 'spec.pod.env sets ETCD_ELECTION_TIMEOUT: remove it
+                        and set spec.timing.electionTimeoutMs instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_ELECTION_TIMEOUT'')'
-                    - message: 'spec.pod.env sets ETCD_SNAPSHOT_COUNT: remove it and set spec.snapshotCount instead'
+                    - message: 'spec.pod.env sets ETCD_SNAPSHOT_COUNT: remove it and
+                        set spec.snapshotCount instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_SNAPSHOT_COUNT'')'
-                    - message: 'spec.pod.env sets ETCD_AUTO_COMPACTION_MODE: remove it and set spec.autoCompaction.mode instead'
+                    - message: 'spec.pod.env sets ETCD_AUTO_COMPACTION_MODE: remove
+                        it and set spec.autoCompaction.mode instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_COMPACTION_MODE'')'
-                    - message: 'spec.pod.env sets ETCD_AUTO_COMPACTION_RETENTION: remove it and set spec.autoCompaction.retention instead'
+                    - message: 'spec.pod.env sets ETCD_AUTO_COMPACTION_RETENTION:
+                        remove it and set spec.autoCompaction.retention instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_COMPACTION_RETENTION'')'
-                    - message: 'spec.pod.env sets KVORUM_CORRUPTION_CHECK_TIME: remove it and set spec.corruptionCheck.intervalSeconds instead'
+                    - message: 'spec.pod.env sets KVORUM_CORRUPTION_CHECK_TIME: remove
+                        it and set spec.corruptionCheck.intervalSeconds instead'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_CORRUPTION_CHECK_TIME'')'
-                    - message: 'spec.pod.env sets KVORUM_MANAGED_MEMBERSHIP: remove it and set spec.membership instead'
+                    - message: 'spec.pod.env sets KVORUM_MANAGED_MEMBERSHIP: remove
+                        it and set spec.membership instead'
                       rule: '!self.exists(variable, variable.name == ''KVORUM_MANAGED_MEMBERSHIP'')'
-                    - message: 'spec.pod.env sets ETCD_CERT_FILE: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_CERT_FILE: remove it and set
+                        spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_CERT_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_KEY_FILE: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_KEY_FILE: remove it and set
+                        spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_KEY_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_TRUSTED_CA_FILE: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_TRUSTED_CA_FILE: remove it
+                        and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_TRUSTED_CA_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_CLIENT_CERT_AUTH: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_CLIENT_CERT_AUTH: remove it
+                        and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_CLIENT_CERT_AUTH'')'
-                    - message: 'spec.pod.env sets ETCD_AUTO_TLS: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_AUTO_TLS: remove it and set
+                        spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_AUTO_TLS'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_CERT_FILE: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_PEER_CERT_FILE: remove it and
+                        set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_CERT_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_KEY_FILE: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_PEER_KEY_FILE: remove it and
+                        set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_KEY_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_TRUSTED_CA_FILE: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_PEER_TRUSTED_CA_FILE: remove
+                        it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_TRUSTED_CA_FILE'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_CLIENT_CERT_AUTH: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_PEER_CLIENT_CERT_AUTH: remove
+                        it and set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_CLIENT_CERT_AUTH'')'
-                    - message: 'spec.pod.env sets ETCD_PEER_AUTO_TLS: remove it and set spec.tls instead'
+                    - message: 'spec.pod.env sets ETCD_PEER_AUTO_TLS: remove it and
+                        set spec.tls instead'
                       rule: '!self.exists(variable, variable.name == ''ETCD_PEER_AUTO_TLS'')'
                   extraArgs:
-                    description: Extra server arguments, appended after the operator's. Flags for a member's identity, addresses or data location, such as `--data-dir`, are rejected. Changing it triggers a rolling update.
+                    description: Extra server arguments, appended after the operator's.
+                      Flags for a member's identity, addresses or data location, such
+                      as `--data-dir`, are rejected. Changing it triggers a rolling
+                      update.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -4514,21 +5561,34 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster: each member would start its own cluster; remove it and use spec.recovery after quorum loss'''
+                    - messageExpression: '''spec.pod.extraArgs contains --force-new-cluster:
+                        each member would start its own cluster; remove it and use
+                        spec.recovery after quorum loss'''
                       reason: FieldValueInvalid
                       rule: '!self.exists(argument, argument.matches(''^--?force-new-cluster(=|$)''))'
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)''))[0]])'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator
+                        manages this setting; remove it''.format([self.filter(arg,
+                        arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)''))[0]])'
                       optionalOldSelf: true
                       rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'))
-                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator manages this setting; remove it''.format([self.filter(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))[0]])'
-                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'') && !(arg in oldSelf))'
-                    - messageExpression: '''spec.pod.extraArgs contains %s: remove it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)''))[0]])'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: the operator
+                        manages this setting; remove it''.format([self.filter(arg,
+                        arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'')
+                        && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(name|data-dir|wal-dir|config-file|listen-client-urls|listen-client-http-urls|listen-peer-urls|listen-metrics-urls|advertise-client-urls|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|initial-cluster-token|kvorum-hold|kvorum-recover|kvorum-service-credentials-file)(=|$)'')
+                        && !(arg in oldSelf))'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: remove
+                        it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)''))[0]])'
                       optionalOldSelf: true
                       rule: oldSelf.hasValue() || !self.exists(arg, arg.matches('^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'))
-                    - messageExpression: '''spec.pod.extraArgs contains %s: remove it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))[0]])'
-                      rule: '!self.exists(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'') && !(arg in oldSelf))'
+                    - messageExpression: '''spec.pod.extraArgs contains %s: remove
+                        it and set spec.tls instead''.format([self.filter(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'')
+                        && !(arg in oldSelf))[0]])'
+                      rule: '!self.exists(arg, arg.matches(''^--?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls|peer-cert-file|peer-key-file|peer-trusted-ca-file|peer-client-cert-auth|peer-auto-tls)(=|$)'')
+                        && !(arg in oldSelf))'
                   imagePullSecrets:
-                    description: Secrets for pulling the image. Changing it triggers a rolling update.
+                    description: Secrets for pulling the image. Changing it triggers
+                      a rolling update.
                     items:
                       properties:
                         name:
@@ -4539,7 +5599,8 @@ spec:
                     maxItems: 8
                     type: array
                   initContainers:
-                    description: Containers that run to completion before the sidecars and the server start. Changing it triggers a rolling update.
+                    description: Containers that run to completion before the sidecars
+                      and the server start. Changing it triggers a rolling update.
                     items:
                       properties:
                         args:
@@ -4777,8 +5838,8 @@ spec:
                               type: object
                             failureThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             grpc:
                               properties:
@@ -4786,8 +5847,8 @@ spec:
                                   type: string
                                 port:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                                 service:
                                   type: string
@@ -4823,18 +5884,18 @@ spec:
                               type: object
                             initialDelaySeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             periodSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             successThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             tcpSocket:
                               properties:
@@ -4850,8 +5911,8 @@ spec:
                               type: integer
                             timeoutSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                           type: object
                         name:
@@ -4862,15 +5923,15 @@ spec:
                             properties:
                               containerPort:
                                 format: int32
-                                maximum: 2147483647.0
-                                minimum: -2147483648.0
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               hostIP:
                                 type: string
                               hostPort:
                                 format: int32
-                                maximum: 2147483647.0
-                                minimum: -2147483648.0
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               name:
                                 type: string
@@ -4891,8 +5952,8 @@ spec:
                               type: object
                             failureThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             grpc:
                               properties:
@@ -4900,8 +5961,8 @@ spec:
                                   type: string
                                 port:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                                 service:
                                   type: string
@@ -4937,18 +5998,18 @@ spec:
                               type: object
                             initialDelaySeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             periodSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             successThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             tcpSocket:
                               properties:
@@ -4964,8 +6025,8 @@ spec:
                               type: integer
                             timeoutSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                           type: object
                         resizePolicy:
@@ -4995,13 +6056,105 @@ spec:
                               type: array
                             limits:
                               additionalProperties:
-                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                description: "Quantity is a fixed-point representation
+                                  of a number. It provides convenient marshaling/unmarshaling
+                                  in JSON and YAML, in addition to String() and AsInt64()
+                                  accessors.\n\nThe serialization format is:\n\n```
+                                  <quantity>        ::= <signedNumber><suffix>\n\n\t(Note
+                                  that <suffix> may be empty, from the \"\" case in
+                                  <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ...
+                                  | 9 <digits>          ::= <digit> | <digit><digits>
+                                  <number>          ::= <digits> | <digits>.<digits>
+                                  | <digits>. | .<digits> <sign>            ::= \"+\"
+                                  | \"-\" <signedNumber>    ::= <number> | <sign><number>
+                                  <suffix>          ::= <binarySI> | <decimalExponent>
+                                  | <decimalSI> <binarySI>        ::= Ki | Mi | Gi
+                                  | Ti | Pi | Ei\n\n\t(International System of units;
+                                  See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                  \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                                  that 1024 = 1Ki but 1000 = 1k; I didn't choose the
+                                  capitalization.)\n\n<decimalExponent> ::= \"e\"
+                                  <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                                  matter which of the three exponent forms is used,
+                                  no quantity may represent a number greater than
+                                  2^63-1 in magnitude, nor may it have more than 3
+                                  decimal places. Numbers larger or more precise will
+                                  be capped or rounded up. (E.g.: 0.1m will rounded
+                                  up to 1m.) This may be extended in the future if
+                                  we require larger or smaller quantities.\n\nWhen
+                                  a Quantity is parsed from a string, it will remember
+                                  the type of suffix it had, and will use the same
+                                  type again when it is serialized.\n\nBefore serializing,
+                                  Quantity will be put in \"canonical form\". This
+                                  means that Exponent/suffix will be adjusted up or
+                                  down (with a corresponding increase or decrease
+                                  in Mantissa) such that:\n\n- No precision is lost
+                                  - No fractional digits will be emitted - The exponent
+                                  (or suffix) is as large as possible.\n\nThe sign
+                                  will be omitted unless the number is negative.\n\nExamples:\n\n-
+                                  1.5 will be serialized as \"1500m\" - 1.5Gi will
+                                  be serialized as \"1536Mi\"\n\nNote that the quantity
+                                  will NEVER be internally represented by a floating
+                                  point number. That is the whole point of this exercise.\n\nNon-canonical
+                                  values will still parse as long as they are well
+                                  formed, but will be re-emitted in their canonical
+                                  form. (So always use canonical form, or don't diff.)\n\nThis
+                                  format is intended to make it difficult to use these
+                                  numbers without writing some sort of special handling
+                                  code in the hopes that that will cause implementors
+                                  to also use a fixed point implementation."
                                 pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                                 x-kubernetes-int-or-string: true
                               type: object
                             requests:
                               additionalProperties:
-                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                description: "Quantity is a fixed-point representation
+                                  of a number. It provides convenient marshaling/unmarshaling
+                                  in JSON and YAML, in addition to String() and AsInt64()
+                                  accessors.\n\nThe serialization format is:\n\n```
+                                  <quantity>        ::= <signedNumber><suffix>\n\n\t(Note
+                                  that <suffix> may be empty, from the \"\" case in
+                                  <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ...
+                                  | 9 <digits>          ::= <digit> | <digit><digits>
+                                  <number>          ::= <digits> | <digits>.<digits>
+                                  | <digits>. | .<digits> <sign>            ::= \"+\"
+                                  | \"-\" <signedNumber>    ::= <number> | <sign><number>
+                                  <suffix>          ::= <binarySI> | <decimalExponent>
+                                  | <decimalSI> <binarySI>        ::= Ki | Mi | Gi
+                                  | Ti | Pi | Ei\n\n\t(International System of units;
+                                  See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                  \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                                  that 1024 = 1Ki but 1000 = 1k; I didn't choose the
+                                  capitalization.)\n\n<decimalExponent> ::= \"e\"
+                                  <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                                  matter which of the three exponent forms is used,
+                                  no quantity may represent a number greater than
+                                  2^63-1 in magnitude, nor may it have more than 3
+                                  decimal places. Numbers larger or more precise will
+                                  be capped or rounded up. (E.g.: 0.1m will rounded
+                                  up to 1m.) This may be extended in the future if
+                                  we require larger or smaller quantities.\n\nWhen
+                                  a Quantity is parsed from a string, it will remember
+                                  the type of suffix it had, and will use the same
+                                  type again when it is serialized.\n\nBefore serializing,
+                                  Quantity will be put in \"canonical form\". This
+                                  means that Exponent/suffix will be adjusted up or
+                                  down (with a corresponding increase or decrease
+                                  in Mantissa) such that:\n\n- No precision is lost
+                                  - No fractional digits will be emitted - The exponent
+                                  (or suffix) is as large as possible.\n\nThe sign
+                                  will be omitted unless the number is negative.\n\nExamples:\n\n-
+                                  1.5 will be serialized as \"1500m\" - 1.5Gi will
+                                  be serialized as \"1536Mi\"\n\nNote that the quantity
+                                  will NEVER be internally represented by a floating
+                                  point number. That is the whole point of this exercise.\n\nNon-canonical
+                                  values will still parse as long as they are well
+                                  formed, but will be re-emitted in their canonical
+                                  form. (So always use canonical form, or don't diff.)\n\nThis
+                                  format is intended to make it difficult to use these
+                                  numbers without writing some sort of special handling
+                                  code in the hopes that that will cause implementors
+                                  to also use a fixed point implementation."
                                 pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                                 x-kubernetes-int-or-string: true
                               type: object
@@ -5020,8 +6173,8 @@ spec:
                                   values:
                                     items:
                                       format: int32
-                                      maximum: 2147483647.0
-                                      minimum: -2147483648.0
+                                      maximum: 2147483647
+                                      minimum: -2147483648
                                       type: integer
                                     type: array
                                 required:
@@ -5112,8 +6265,8 @@ spec:
                               type: object
                             failureThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             grpc:
                               properties:
@@ -5121,8 +6274,8 @@ spec:
                                   type: string
                                 port:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                                 service:
                                   type: string
@@ -5158,18 +6311,18 @@ spec:
                               type: object
                             initialDelaySeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             periodSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             successThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             tcpSocket:
                               properties:
@@ -5185,8 +6338,8 @@ spec:
                               type: integer
                             timeoutSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                           type: object
                         stdin:
@@ -5247,38 +6400,55 @@ spec:
                     maxItems: 8
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.initContainers has the name %s: use lowercase letters, digits and dashes''.format([self.filter(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                    - messageExpression: '''spec.pod.initContainers has the name %s:
+                        use lowercase letters, digits and dashes''.format([self.filter(item,
+                        !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
                       rule: '!self.exists(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
-                    - messageExpression: '''spec.pod.initContainers has the name %s: the operator uses this name; choose another''.format([self.filter(item, item.name.matches(''^member$''))[0].name])'
+                    - messageExpression: '''spec.pod.initContainers has the name %s:
+                        the operator uses this name; choose another''.format([self.filter(item,
+                        item.name.matches(''^member$''))[0].name])'
                       rule: '!self.exists(item, item.name.matches(''^member$''))'
-                    - messageExpression: '''spec.pod.initContainers has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
-                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
-                    - messageExpression: '''spec.pod.initContainers: container %s has no image; set one''.format([self.filter(item, !has(item.image) || item.image == '''')[0].name])'
-                      rule: '!self.exists(item, !has(item.image) || item.image == '''')'
+                    - messageExpression: '''spec.pod.initContainers has the name %s:
+                        names must be unique''.format([self.filter(item, self.filter(other,
+                        other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size()
+                        > 1)'
+                    - messageExpression: '''spec.pod.initContainers: container %s
+                        has no image; set one''.format([self.filter(item, !has(item.image)
+                        || item.image == '''')[0].name])'
+                      rule: '!self.exists(item, !has(item.image) || item.image ==
+                        '''')'
                   labels:
                     additionalProperties:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
                       type: string
-                    description: Extra Pod labels. The operator's labels take precedence. Changing it does not restart Pods.
+                    description: Extra Pod labels. The operator's labels take precedence.
+                      Changing it does not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.pod.labels has the invalid key %s:
+                        use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a node must have to run a member. Changing it triggers a rolling update.
+                    description: Labels that a node must have to run a member. Changing
+                      it triggers a rolling update.
                     maxProperties: 32
                     type: object
                   priorityClassName:
-                    description: PriorityClass of the Pods. Changing it triggers a rolling update.
+                    description: PriorityClass of the Pods. Changing it triggers a
+                      rolling update.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   resources:
-                    description: CPU and memory requests and limits of each member. Write half a CPU as `500m` or `"0.5"`, because unquoted fractions are rejected. Changing it triggers a rolling update.
+                    description: CPU and memory requests and limits of each member.
+                      Write half a CPU as `500m` or `"0.5"`, because unquoted fractions
+                      are rejected. Changing it triggers a rolling update.
                     nullable: true
                     properties:
                       claims:
@@ -5294,19 +6464,105 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                           x-kubernetes-int-or-string: true
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          description: "Quantity is a fixed-point representation of
+                            a number. It provides convenient marshaling/unmarshaling
+                            in JSON and YAML, in addition to String() and AsInt64()
+                            accessors.\n\nThe serialization format is:\n\n``` <quantity>
+                            \       ::= <signedNumber><suffix>\n\n\t(Note that <suffix>
+                            may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>
+                            \          ::= 0 | 1 | ... | 9 <digits>          ::= <digit>
+                            | <digit><digits> <number>          ::= <digits> | <digits>.<digits>
+                            | <digits>. | .<digits> <sign>            ::= \"+\" |
+                            \"-\" <signedNumber>    ::= <number> | <sign><number>
+                            <suffix>          ::= <binarySI> | <decimalExponent> |
+                            <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti |
+                            Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                            \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                            that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                            ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                            matter which of the three exponent forms is used, no quantity
+                            may represent a number greater than 2^63-1 in magnitude,
+                            nor may it have more than 3 decimal places. Numbers larger
+                            or more precise will be capped or rounded up. (E.g.: 0.1m
+                            will rounded up to 1m.) This may be extended in the future
+                            if we require larger or smaller quantities.\n\nWhen a
+                            Quantity is parsed from a string, it will remember the
+                            type of suffix it had, and will use the same type again
+                            when it is serialized.\n\nBefore serializing, Quantity
+                            will be put in \"canonical form\". This means that Exponent/suffix
+                            will be adjusted up or down (with a corresponding increase
+                            or decrease in Mantissa) such that:\n\n- No precision
+                            is lost - No fractional digits will be emitted - The exponent
+                            (or suffix) is as large as possible.\n\nThe sign will
+                            be omitted unless the number is negative.\n\nExamples:\n\n-
+                            1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized
+                            as \"1536Mi\"\n\nNote that the quantity will NEVER be
+                            internally represented by a floating point number. That
+                            is the whole point of this exercise.\n\nNon-canonical
+                            values will still parse as long as they are well formed,
+                            but will be re-emitted in their canonical form. (So always
+                            use canonical form, or don't diff.)\n\nThis format is
+                            intended to make it difficult to use these numbers without
+                            writing some sort of special handling code in the hopes
+                            that that will cause implementors to also use a fixed
+                            point implementation."
                           pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                           x-kubernetes-int-or-string: true
                         type: object
                     type: object
                   securityContext:
-                    description: Security context of all Pods of the cluster. If unset, the user, group and `fsGroup` are 65532. If set, the operator adds no IDs, so `{}` lets OpenShift assign them. `runAsNonRoot` defaults to true and `seccompProfile` to `RuntimeDefault`. Changing it triggers a rolling update.
+                    description: Security context of all Pods of the cluster. If unset,
+                      the user, group and `fsGroup` are 65532. If set, the operator
+                      adds no IDs, so `{}` lets OpenShift assign them. `runAsNonRoot`
+                      defaults to true and `seccompProfile` to `RuntimeDefault`. Changing
+                      it triggers a rolling update.
                     nullable: true
                     properties:
                       appArmorProfile:
@@ -5385,13 +6641,16 @@ spec:
                         type: object
                     type: object
                   serviceAccountName:
-                    description: ServiceAccount of the Pods. Its token is never mounted. Changing it triggers a rolling update.
+                    description: ServiceAccount of the Pods. Its token is never mounted.
+                      Changing it triggers a rolling update.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   sidecars:
-                    description: 'Containers that run beside the server, as Kubernetes sidecar containers: they start before it and stop after it. Changing it triggers a rolling update.'
+                    description: 'Containers that run beside the server, as Kubernetes
+                      sidecar containers: they start before it and stop after it.
+                      Changing it triggers a rolling update.'
                     items:
                       properties:
                         args:
@@ -5629,8 +6888,8 @@ spec:
                               type: object
                             failureThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             grpc:
                               properties:
@@ -5638,8 +6897,8 @@ spec:
                                   type: string
                                 port:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                                 service:
                                   type: string
@@ -5675,18 +6934,18 @@ spec:
                               type: object
                             initialDelaySeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             periodSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             successThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             tcpSocket:
                               properties:
@@ -5702,8 +6961,8 @@ spec:
                               type: integer
                             timeoutSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                           type: object
                         name:
@@ -5714,15 +6973,15 @@ spec:
                             properties:
                               containerPort:
                                 format: int32
-                                maximum: 2147483647.0
-                                minimum: -2147483648.0
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               hostIP:
                                 type: string
                               hostPort:
                                 format: int32
-                                maximum: 2147483647.0
-                                minimum: -2147483648.0
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               name:
                                 type: string
@@ -5743,8 +7002,8 @@ spec:
                               type: object
                             failureThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             grpc:
                               properties:
@@ -5752,8 +7011,8 @@ spec:
                                   type: string
                                 port:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                                 service:
                                   type: string
@@ -5789,18 +7048,18 @@ spec:
                               type: object
                             initialDelaySeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             periodSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             successThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             tcpSocket:
                               properties:
@@ -5816,8 +7075,8 @@ spec:
                               type: integer
                             timeoutSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                           type: object
                         resizePolicy:
@@ -5847,13 +7106,105 @@ spec:
                               type: array
                             limits:
                               additionalProperties:
-                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                description: "Quantity is a fixed-point representation
+                                  of a number. It provides convenient marshaling/unmarshaling
+                                  in JSON and YAML, in addition to String() and AsInt64()
+                                  accessors.\n\nThe serialization format is:\n\n```
+                                  <quantity>        ::= <signedNumber><suffix>\n\n\t(Note
+                                  that <suffix> may be empty, from the \"\" case in
+                                  <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ...
+                                  | 9 <digits>          ::= <digit> | <digit><digits>
+                                  <number>          ::= <digits> | <digits>.<digits>
+                                  | <digits>. | .<digits> <sign>            ::= \"+\"
+                                  | \"-\" <signedNumber>    ::= <number> | <sign><number>
+                                  <suffix>          ::= <binarySI> | <decimalExponent>
+                                  | <decimalSI> <binarySI>        ::= Ki | Mi | Gi
+                                  | Ti | Pi | Ei\n\n\t(International System of units;
+                                  See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                  \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                                  that 1024 = 1Ki but 1000 = 1k; I didn't choose the
+                                  capitalization.)\n\n<decimalExponent> ::= \"e\"
+                                  <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                                  matter which of the three exponent forms is used,
+                                  no quantity may represent a number greater than
+                                  2^63-1 in magnitude, nor may it have more than 3
+                                  decimal places. Numbers larger or more precise will
+                                  be capped or rounded up. (E.g.: 0.1m will rounded
+                                  up to 1m.) This may be extended in the future if
+                                  we require larger or smaller quantities.\n\nWhen
+                                  a Quantity is parsed from a string, it will remember
+                                  the type of suffix it had, and will use the same
+                                  type again when it is serialized.\n\nBefore serializing,
+                                  Quantity will be put in \"canonical form\". This
+                                  means that Exponent/suffix will be adjusted up or
+                                  down (with a corresponding increase or decrease
+                                  in Mantissa) such that:\n\n- No precision is lost
+                                  - No fractional digits will be emitted - The exponent
+                                  (or suffix) is as large as possible.\n\nThe sign
+                                  will be omitted unless the number is negative.\n\nExamples:\n\n-
+                                  1.5 will be serialized as \"1500m\" - 1.5Gi will
+                                  be serialized as \"1536Mi\"\n\nNote that the quantity
+                                  will NEVER be internally represented by a floating
+                                  point number. That is the whole point of this exercise.\n\nNon-canonical
+                                  values will still parse as long as they are well
+                                  formed, but will be re-emitted in their canonical
+                                  form. (So always use canonical form, or don't diff.)\n\nThis
+                                  format is intended to make it difficult to use these
+                                  numbers without writing some sort of special handling
+                                  code in the hopes that that will cause implementors
+                                  to also use a fixed point implementation."
                                 pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                                 x-kubernetes-int-or-string: true
                               type: object
                             requests:
                               additionalProperties:
-                                description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                description: "Quantity is a fixed-point representation
+                                  of a number. It provides convenient marshaling/unmarshaling
+                                  in JSON and YAML, in addition to String() and AsInt64()
+                                  accessors.\n\nThe serialization format is:\n\n```
+                                  <quantity>        ::= <signedNumber><suffix>\n\n\t(Note
+                                  that <suffix> may be empty, from the \"\" case in
+                                  <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ...
+                                  | 9 <digits>          ::= <digit> | <digit><digits>
+                                  <number>          ::= <digits> | <digits>.<digits>
+                                  | <digits>. | .<digits> <sign>            ::= \"+\"
+                                  | \"-\" <signedNumber>    ::= <number> | <sign><number>
+                                  <suffix>          ::= <binarySI> | <decimalExponent>
+                                  | <decimalSI> <binarySI>        ::= Ki | Mi | Gi
+                                  | Ti | Pi | Ei\n\n\t(International System of units;
+                                  See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                  \      ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note
+                                  that 1024 = 1Ki but 1000 = 1k; I didn't choose the
+                                  capitalization.)\n\n<decimalExponent> ::= \"e\"
+                                  <signedNumber> | \"E\" <signedNumber> ```\n\nNo
+                                  matter which of the three exponent forms is used,
+                                  no quantity may represent a number greater than
+                                  2^63-1 in magnitude, nor may it have more than 3
+                                  decimal places. Numbers larger or more precise will
+                                  be capped or rounded up. (E.g.: 0.1m will rounded
+                                  up to 1m.) This may be extended in the future if
+                                  we require larger or smaller quantities.\n\nWhen
+                                  a Quantity is parsed from a string, it will remember
+                                  the type of suffix it had, and will use the same
+                                  type again when it is serialized.\n\nBefore serializing,
+                                  Quantity will be put in \"canonical form\". This
+                                  means that Exponent/suffix will be adjusted up or
+                                  down (with a corresponding increase or decrease
+                                  in Mantissa) such that:\n\n- No precision is lost
+                                  - No fractional digits will be emitted - The exponent
+                                  (or suffix) is as large as possible.\n\nThe sign
+                                  will be omitted unless the number is negative.\n\nExamples:\n\n-
+                                  1.5 will be serialized as \"1500m\" - 1.5Gi will
+                                  be serialized as \"1536Mi\"\n\nNote that the quantity
+                                  will NEVER be internally represented by a floating
+                                  point number. That is the whole point of this exercise.\n\nNon-canonical
+                                  values will still parse as long as they are well
+                                  formed, but will be re-emitted in their canonical
+                                  form. (So always use canonical form, or don't diff.)\n\nThis
+                                  format is intended to make it difficult to use these
+                                  numbers without writing some sort of special handling
+                                  code in the hopes that that will cause implementors
+                                  to also use a fixed point implementation."
                                 pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                                 x-kubernetes-int-or-string: true
                               type: object
@@ -5872,8 +7223,8 @@ spec:
                                   values:
                                     items:
                                       format: int32
-                                      maximum: 2147483647.0
-                                      minimum: -2147483648.0
+                                      maximum: 2147483647
+                                      minimum: -2147483648
                                       type: integer
                                     type: array
                                 required:
@@ -5964,8 +7315,8 @@ spec:
                               type: object
                             failureThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             grpc:
                               properties:
@@ -5973,8 +7324,8 @@ spec:
                                   type: string
                                 port:
                                   format: int32
-                                  maximum: 2147483647.0
-                                  minimum: -2147483648.0
+                                  maximum: 2147483647
+                                  minimum: -2147483648
                                   type: integer
                                 service:
                                   type: string
@@ -6010,18 +7361,18 @@ spec:
                               type: object
                             initialDelaySeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             periodSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             successThreshold:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             tcpSocket:
                               properties:
@@ -6037,8 +7388,8 @@ spec:
                               type: integer
                             timeoutSeconds:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                           type: object
                         stdin:
@@ -6099,18 +7450,32 @@ spec:
                     maxItems: 8
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.sidecars has the name %s: use lowercase letters, digits and dashes''.format([self.filter(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                    - messageExpression: '''spec.pod.sidecars has the name %s: use
+                        lowercase letters, digits and dashes''.format([self.filter(item,
+                        !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
                       rule: '!self.exists(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
-                    - messageExpression: '''spec.pod.sidecars has the name %s: the operator uses this name; choose another''.format([self.filter(item, item.name.matches(''^member$''))[0].name])'
+                    - messageExpression: '''spec.pod.sidecars has the name %s: the
+                        operator uses this name; choose another''.format([self.filter(item,
+                        item.name.matches(''^member$''))[0].name])'
                       rule: '!self.exists(item, item.name.matches(''^member$''))'
-                    - messageExpression: '''spec.pod.sidecars has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
-                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
-                    - messageExpression: '''spec.pod.sidecars: container %s has no image; set one''.format([self.filter(item, !has(item.image) || item.image == '''')[0].name])'
-                      rule: '!self.exists(item, !has(item.image) || item.image == '''')'
-                    - messageExpression: '''spec.pod.sidecars: container %s must always restart; remove its restartPolicy''.format([self.filter(item, has(item.restartPolicy) && item.restartPolicy != ''Always'')[0].name])'
-                      rule: '!self.exists(item, has(item.restartPolicy) && item.restartPolicy != ''Always'')'
+                    - messageExpression: '''spec.pod.sidecars has the name %s: names
+                        must be unique''.format([self.filter(item, self.filter(other,
+                        other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size()
+                        > 1)'
+                    - messageExpression: '''spec.pod.sidecars: container %s has no
+                        image; set one''.format([self.filter(item, !has(item.image)
+                        || item.image == '''')[0].name])'
+                      rule: '!self.exists(item, !has(item.image) || item.image ==
+                        '''')'
+                    - messageExpression: '''spec.pod.sidecars: container %s must always
+                        restart; remove its restartPolicy''.format([self.filter(item,
+                        has(item.restartPolicy) && item.restartPolicy != ''Always'')[0].name])'
+                      rule: '!self.exists(item, has(item.restartPolicy) && item.restartPolicy
+                        != ''Always'')'
                   tolerations:
-                    description: Node taints that the Pods tolerate. Changing it triggers a rolling update.
+                    description: Node taints that the Pods tolerate. Changing it triggers
+                      a rolling update.
                     items:
                       properties:
                         effect:
@@ -6128,7 +7493,9 @@ spec:
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: How to spread the Pods. Defaults to a best-effort spread across nodes and zones. Changing it triggers a rolling update.
+                    description: How to spread the Pods. Defaults to a best-effort
+                      spread across nodes and zones. Changing it triggers a rolling
+                      update.
                     items:
                       properties:
                         labelSelector:
@@ -6160,13 +7527,13 @@ spec:
                           type: array
                         maxSkew:
                           format: int32
-                          maximum: 2147483647.0
-                          minimum: -2147483648.0
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                         minDomains:
                           format: int32
-                          maximum: 2147483647.0
-                          minimum: -2147483648.0
+                          maximum: 2147483647
+                          minimum: -2147483648
                           type: integer
                         nodeAffinityPolicy:
                           type: string
@@ -6184,7 +7551,8 @@ spec:
                     maxItems: 8
                     type: array
                   volumeMounts:
-                    description: Extra mounts in the server's container, outside `/var/lib/kvorum` and `/etc/kvorum`. Changing it triggers a rolling update.
+                    description: Extra mounts in the server's container, outside `/var/lib/kvorum`
+                      and `/etc/kvorum`. Changing it triggers a rolling update.
                     items:
                       properties:
                         bindMountOptions:
@@ -6214,10 +7582,14 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.volumeMounts has the mountPath %s: use a plain path outside /var/lib/kvorum and /etc/kvorum''.format([self.filter(item, item.mountPath.matches(''^/*(var/+lib|etc)/+kvorum(/|$)|(^|/)[.][.]?(/|$)''))[0].mountPath])'
+                    - messageExpression: '''spec.pod.volumeMounts has the mountPath
+                        %s: use a plain path outside /var/lib/kvorum and /etc/kvorum''.format([self.filter(item,
+                        item.mountPath.matches(''^/*(var/+lib|etc)/+kvorum(/|$)|(^|/)[.][.]?(/|$)''))[0].mountPath])'
                       rule: '!self.exists(item, item.mountPath.matches(''^/*(var/+lib|etc)/+kvorum(/|$)|(^|/)[.][.]?(/|$)''))'
                   volumes:
-                    description: Extra volumes. The names `data` (the member's PVC) and `kvorum-*` are reserved. Changing it triggers a rolling update.
+                    description: Extra volumes. The names `data` (the member's PVC)
+                      and `kvorum-*` are reserved. Changing it triggers a rolling
+                      update.
                     items:
                       properties:
                         awsElasticBlockStore:
@@ -6226,8 +7598,8 @@ spec:
                               type: string
                             partition:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             readOnly:
                               type: boolean
@@ -6312,8 +7684,8 @@ spec:
                           properties:
                             defaultMode:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             defaultUser:
                               format: int64
@@ -6325,8 +7697,8 @@ spec:
                                     type: string
                                   mode:
                                     format: int32
-                                    maximum: 2147483647.0
-                                    minimum: -2147483648.0
+                                    maximum: 2147483647
+                                    minimum: -2147483648
                                     type: integer
                                   path:
                                     type: string
@@ -6371,8 +7743,8 @@ spec:
                           properties:
                             defaultMode:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             defaultUser:
                               format: int64
@@ -6391,8 +7763,8 @@ spec:
                                     type: object
                                   mode:
                                     format: int32
-                                    maximum: 2147483647.0
-                                    minimum: -2147483648.0
+                                    maximum: 2147483647
+                                    minimum: -2147483648
                                     type: integer
                                   path:
                                     type: string
@@ -6422,8 +7794,8 @@ spec:
                               type: string
                             mode:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             sizeLimit:
                               nullable: true
@@ -6550,12 +7922,130 @@ spec:
                                       properties:
                                         limits:
                                           additionalProperties:
-                                            description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                            description: "Quantity is a fixed-point
+                                              representation of a number. It provides
+                                              convenient marshaling/unmarshaling in
+                                              JSON and YAML, in addition to String()
+                                              and AsInt64() accessors.\n\nThe serialization
+                                              format is:\n\n``` <quantity>        ::=
+                                              <signedNumber><suffix>\n\n\t(Note that
+                                              <suffix> may be empty, from the \"\"
+                                              case in <decimalSI>.)\n\n<digit>           ::=
+                                              0 | 1 | ... | 9 <digits>          ::=
+                                              <digit> | <digit><digits> <number>          ::=
+                                              <digits> | <digits>.<digits> | <digits>.
+                                              | .<digits> <sign>            ::= \"+\"
+                                              | \"-\" <signedNumber>    ::= <number>
+                                              | <sign><number> <suffix>          ::=
+                                              <binarySI> | <decimalExponent> | <decimalSI>
+                                              <binarySI>        ::= Ki | Mi | Gi |
+                                              Ti | Pi | Ei\n\n\t(International System
+                                              of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                              \      ::= m | \"\" | k | M | G | T
+                                              | P | E\n\n\t(Note that 1024 = 1Ki but
+                                              1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                                              ::= \"e\" <signedNumber> | \"E\" <signedNumber>
+                                              ```\n\nNo matter which of the three
+                                              exponent forms is used, no quantity
+                                              may represent a number greater than
+                                              2^63-1 in magnitude, nor may it have
+                                              more than 3 decimal places. Numbers
+                                              larger or more precise will be capped
+                                              or rounded up. (E.g.: 0.1m will rounded
+                                              up to 1m.) This may be extended in the
+                                              future if we require larger or smaller
+                                              quantities.\n\nWhen a Quantity is parsed
+                                              from a string, it will remember the
+                                              type of suffix it had, and will use
+                                              the same type again when it is serialized.\n\nBefore
+                                              serializing, Quantity will be put in
+                                              \"canonical form\". This means that
+                                              Exponent/suffix will be adjusted up
+                                              or down (with a corresponding increase
+                                              or decrease in Mantissa) such that:\n\n-
+                                              No precision is lost - No fractional
+                                              digits will be emitted - The exponent
+                                              (or suffix) is as large as possible.\n\nThe
+                                              sign will be omitted unless the number
+                                              is negative.\n\nExamples:\n\n- 1.5 will
+                                              be serialized as \"1500m\" - 1.5Gi will
+                                              be serialized as \"1536Mi\"\n\nNote
+                                              that the quantity will NEVER be internally
+                                              represented by a floating point number.
+                                              That is the whole point of this exercise.\n\nNon-canonical
+                                              values will still parse as long as they
+                                              are well formed, but will be re-emitted
+                                              in their canonical form. (So always
+                                              use canonical form, or don't diff.)\n\nThis
+                                              format is intended to make it difficult
+                                              to use these numbers without writing
+                                              some sort of special handling code in
+                                              the hopes that that will cause implementors
+                                              to also use a fixed point implementation."
                                             x-kubernetes-int-or-string: true
                                           type: object
                                         requests:
                                           additionalProperties:
-                                            description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                                            description: "Quantity is a fixed-point
+                                              representation of a number. It provides
+                                              convenient marshaling/unmarshaling in
+                                              JSON and YAML, in addition to String()
+                                              and AsInt64() accessors.\n\nThe serialization
+                                              format is:\n\n``` <quantity>        ::=
+                                              <signedNumber><suffix>\n\n\t(Note that
+                                              <suffix> may be empty, from the \"\"
+                                              case in <decimalSI>.)\n\n<digit>           ::=
+                                              0 | 1 | ... | 9 <digits>          ::=
+                                              <digit> | <digit><digits> <number>          ::=
+                                              <digits> | <digits>.<digits> | <digits>.
+                                              | .<digits> <sign>            ::= \"+\"
+                                              | \"-\" <signedNumber>    ::= <number>
+                                              | <sign><number> <suffix>          ::=
+                                              <binarySI> | <decimalExponent> | <decimalSI>
+                                              <binarySI>        ::= Ki | Mi | Gi |
+                                              Ti | Pi | Ei\n\n\t(International System
+                                              of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>
+                                              \      ::= m | \"\" | k | M | G | T
+                                              | P | E\n\n\t(Note that 1024 = 1Ki but
+                                              1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent>
+                                              ::= \"e\" <signedNumber> | \"E\" <signedNumber>
+                                              ```\n\nNo matter which of the three
+                                              exponent forms is used, no quantity
+                                              may represent a number greater than
+                                              2^63-1 in magnitude, nor may it have
+                                              more than 3 decimal places. Numbers
+                                              larger or more precise will be capped
+                                              or rounded up. (E.g.: 0.1m will rounded
+                                              up to 1m.) This may be extended in the
+                                              future if we require larger or smaller
+                                              quantities.\n\nWhen a Quantity is parsed
+                                              from a string, it will remember the
+                                              type of suffix it had, and will use
+                                              the same type again when it is serialized.\n\nBefore
+                                              serializing, Quantity will be put in
+                                              \"canonical form\". This means that
+                                              Exponent/suffix will be adjusted up
+                                              or down (with a corresponding increase
+                                              or decrease in Mantissa) such that:\n\n-
+                                              No precision is lost - No fractional
+                                              digits will be emitted - The exponent
+                                              (or suffix) is as large as possible.\n\nThe
+                                              sign will be omitted unless the number
+                                              is negative.\n\nExamples:\n\n- 1.5 will
+                                              be serialized as \"1500m\" - 1.5Gi will
+                                              be serialized as \"1536Mi\"\n\nNote
+                                              that the quantity will NEVER be internally
+                                              represented by a floating point number.
+                                              That is the whole point of this exercise.\n\nNon-canonical
+                                              values will still parse as long as they
+                                              are well formed, but will be re-emitted
+                                              in their canonical form. (So always
+                                              use canonical form, or don't diff.)\n\nThis
+                                              format is intended to make it difficult
+                                              to use these numbers without writing
+                                              some sort of special handling code in
+                                              the hopes that that will cause implementors
+                                              to also use a fixed point implementation."
                                             x-kubernetes-int-or-string: true
                                           type: object
                                       type: object
@@ -6601,8 +8091,8 @@ spec:
                               type: string
                             lun:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             readOnly:
                               type: boolean
@@ -6650,8 +8140,8 @@ spec:
                               type: string
                             partition:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             pdName:
                               type: string
@@ -6715,8 +8205,8 @@ spec:
                               type: string
                             lun:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             portals:
                               items:
@@ -6786,8 +8276,8 @@ spec:
                           properties:
                             defaultMode:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             defaultUser:
                               format: int64
@@ -6843,8 +8333,8 @@ spec:
                                               type: string
                                             mode:
                                               format: int32
-                                              maximum: 2147483647.0
-                                              minimum: -2147483648.0
+                                              maximum: 2147483647
+                                              minimum: -2147483648
                                               type: integer
                                             path:
                                               type: string
@@ -6879,8 +8369,8 @@ spec:
                                               type: object
                                             mode:
                                               format: int32
-                                              maximum: 2147483647.0
-                                              minimum: -2147483648.0
+                                              maximum: 2147483647
+                                              minimum: -2147483648
                                               type: integer
                                             path:
                                               type: string
@@ -6916,8 +8406,8 @@ spec:
                                         type: string
                                       maxExpirationSeconds:
                                         format: int32
-                                        maximum: 2147483647.0
-                                        minimum: -2147483648.0
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                       signerName:
                                         type: string
@@ -6941,8 +8431,8 @@ spec:
                                               type: string
                                             mode:
                                               format: int32
-                                              maximum: 2147483647.0
-                                              minimum: -2147483648.0
+                                              maximum: 2147483647
+                                              minimum: -2147483648
                                               type: integer
                                             path:
                                               type: string
@@ -7062,8 +8552,8 @@ spec:
                           properties:
                             defaultMode:
                               format: int32
-                              maximum: 2147483647.0
-                              minimum: -2147483648.0
+                              maximum: 2147483647
+                              minimum: -2147483648
                               type: integer
                             defaultUser:
                               format: int64
@@ -7075,8 +8565,8 @@ spec:
                                     type: string
                                   mode:
                                     format: int32
-                                    maximum: 2147483647.0
-                                    minimum: -2147483648.0
+                                    maximum: 2147483647
+                                    minimum: -2147483648
                                     type: integer
                                   path:
                                     type: string
@@ -7130,53 +8620,99 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.pod.volumes has the name %s: use lowercase letters, digits and dashes''.format([self.filter(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                    - messageExpression: '''spec.pod.volumes has the name %s: use
+                        lowercase letters, digits and dashes''.format([self.filter(item,
+                        !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
                       rule: '!self.exists(item, !item.name.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
-                    - messageExpression: '''spec.pod.volumes has the name %s: the operator uses this name; choose another''.format([self.filter(item, item.name.matches(''^(data$|kvorum-)''))[0].name])'
+                    - messageExpression: '''spec.pod.volumes has the name %s: the
+                        operator uses this name; choose another''.format([self.filter(item,
+                        item.name.matches(''^(data$|kvorum-)''))[0].name])'
                       rule: '!self.exists(item, item.name.matches(''^(data$|kvorum-)''))'
-                    - messageExpression: '''spec.pod.volumes has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
-                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
+                    - messageExpression: '''spec.pod.volumes has the name %s: names
+                        must be unique''.format([self.filter(item, self.filter(other,
+                        other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size()
+                        > 1)'
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''spec.pod.initContainers mounts the unknown volume %s: add it to spec.pod.volumes''.format([self.initContainers.map(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))), item.volumeMounts.filter(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name)))[0].name)[0]])'
-                  rule: '!has(self.initContainers) || !self.initContainers.exists(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))))'
-                - messageExpression: '''spec.pod.sidecars mounts the unknown volume %s: add it to spec.pod.volumes''.format([self.sidecars.map(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))), item.volumeMounts.filter(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name)))[0].name)[0]])'
-                  rule: '!has(self.sidecars) || !self.sidecars.exists(item, has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))))'
-                - messageExpression: '''spec.pod.sidecars and spec.pod.initContainers both use the name %s: rename one''.format([self.sidecars.filter(item, has(self.initContainers) && self.initContainers.exists(other, other.name == item.name))[0].name])'
-                  rule: '!has(self.sidecars) || !self.sidecars.exists(item, has(self.initContainers) && self.initContainers.exists(other, other.name == item.name))'
-                - messageExpression: '''spec.pod.volumeMounts mounts the unknown volume %s: add it to spec.pod.volumes''.format([self.volumeMounts.filter(item, item.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == item.name)))[0].name])'
-                  rule: '!has(self.volumeMounts) || !self.volumeMounts.exists(item, item.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume, volume.name == item.name)))'
+                - messageExpression: '''spec.pod.initContainers mounts the unknown
+                    volume %s: add it to spec.pod.volumes''.format([self.initContainers.map(item,
+                    has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name
+                    != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == mount.name))), item.volumeMounts.filter(mount,
+                    mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == mount.name)))[0].name)[0]])'
+                  rule: '!has(self.initContainers) || !self.initContainers.exists(item,
+                    has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name
+                    != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == mount.name))))'
+                - messageExpression: '''spec.pod.sidecars mounts the unknown volume
+                    %s: add it to spec.pod.volumes''.format([self.sidecars.map(item,
+                    has(item.volumeMounts) && item.volumeMounts.exists(mount, mount.name
+                    != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == mount.name))), item.volumeMounts.filter(mount,
+                    mount.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == mount.name)))[0].name)[0]])'
+                  rule: '!has(self.sidecars) || !self.sidecars.exists(item, has(item.volumeMounts)
+                    && item.volumeMounts.exists(mount, mount.name != ''data'' && !(has(self.volumes)
+                    && self.volumes.exists(volume, volume.name == mount.name))))'
+                - messageExpression: '''spec.pod.sidecars and spec.pod.initContainers
+                    both use the name %s: rename one''.format([self.sidecars.filter(item,
+                    has(self.initContainers) && self.initContainers.exists(other,
+                    other.name == item.name))[0].name])'
+                  rule: '!has(self.sidecars) || !self.sidecars.exists(item, has(self.initContainers)
+                    && self.initContainers.exists(other, other.name == item.name))'
+                - messageExpression: '''spec.pod.volumeMounts mounts the unknown volume
+                    %s: add it to spec.pod.volumes''.format([self.volumeMounts.filter(item,
+                    item.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == item.name)))[0].name])'
+                  rule: '!has(self.volumeMounts) || !self.volumeMounts.exists(item,
+                    item.name != ''data'' && !(has(self.volumes) && self.volumes.exists(volume,
+                    volume.name == item.name)))'
               recovery:
                 default:
                   detectionWindowSeconds: 10
                   maxAutomaticPerHour: 1
                   policy: Automatic
-                description: Disaster recovery after permanent quorum loss. The operator rebuilds the cluster from one surviving member. It waits for unreachable members that could still restore quorum.
+                description: Disaster recovery after permanent quorum loss. The operator
+                  rebuilds the cluster from one surviving member. It waits for unreachable
+                  members that could still restore quorum.
                 properties:
                   detectionWindowSeconds:
                     default: 10
-                    description: Seconds without quorum before the operator evaluates recovery. Defaults to 10. Changing it does not restart Pods.
+                    description: Seconds without quorum before the operator evaluates
+                      recovery. Defaults to 10. Changing it does not restart Pods.
                     format: int32
-                    maximum: 86400.0
-                    minimum: 1.0
+                    maximum: 86400
+                    minimum: 1
                     type: integer
                   maxAutomaticPerHour:
                     default: 1
-                    description: Maximum number of automatic recoveries in any hour. Further recoveries need approval, as with `Confirm`. Defaults to 1. Changing it does not restart Pods.
+                    description: Maximum number of automatic recoveries in any hour.
+                      Further recoveries need approval, as with `Confirm`. Defaults
+                      to 1. Changing it does not restart Pods.
                     format: int32
-                    maximum: 16.0
-                    minimum: 0.0
+                    maximum: 16
+                    minimum: 0
                     type: integer
                   policy:
                     default: Automatic
-                    description: '`Automatic` (default) recovers without approval if no acknowledged write can be lost, and otherwise behaves like `Confirm`. `Confirm` waits until you set the annotation `kvorum.dev/confirm-recovery` to `status.recovery.plan.id`. `Manual` only reports the plan. Changing it does not restart Pods.'
+                    description: '`Automatic` (default) recovers without approval
+                      if no acknowledged write can be lost, and otherwise behaves
+                      like `Confirm`. `Confirm` waits until you set the annotation
+                      `kvorum.dev/confirm-recovery` to `status.recovery.plan.id`.
+                      `Manual` only reports the plan. Changing it does not restart
+                      Pods.'
                     enum:
                     - Automatic
                     - Confirm
                     - Manual
                     type: string
                   restore:
-                    description: Replaces all data with a backup, and keeps the name, Services, certificates and declared credentials. Nothing happens until you set `confirm`. This is a full shutdown, not a rolling update.
+                    description: Replaces all data with a backup, and keeps the name,
+                      Services, certificates and declared credentials. Nothing happens
+                      until you set `confirm`. This is a full shutdown, not a rolling
+                      update.
                     nullable: true
                     properties:
                       backup:
@@ -7193,39 +8729,50 @@ spec:
                         - name
                         type: object
                       backupId:
-                        description: ID of the full backup to restore, as `kvorumctl backup list` shows it.
+                        description: ID of the full backup to restore, as `kvorumctl
+                          backup list` shows it.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.recovery.restore.backupId is '' + self + '': must not start with a dash'''
+                        - messageExpression: '''spec.recovery.restore.backupId is
+                            '' + self + '': must not start with a dash'''
                           rule: '!self.startsWith(''-'')'
                       confirm:
-                        description: Starts the restore. Copy `status.inPlaceRestore.confirmation` here. Each value works once, so it is safe to leave in Git. Removing it before the new members serve cancels the restore.
+                        description: Starts the restore. Copy `status.inPlaceRestore.confirmation`
+                          here. Each value works once, so it is safe to leave in Git.
+                          Removing it before the new members serve cancels the restore.
                         maxLength: 64
                         minLength: 1
                         nullable: true
                         type: string
                       directory:
-                        description: Absolute path of a backup store on this machine. Only for `kvorum-operator local`.
+                        description: Absolute path of a backup store on this machine.
+                          Only for `kvorum-operator local`.
                         maxLength: 1024
                         minLength: 1
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.recovery.restore.directory is '' + self + '': must be an absolute path'''
+                        - messageExpression: '''spec.recovery.restore.directory is
+                            '' + self + '': must be an absolute path'''
                           rule: self.startsWith('/')
                       history:
-                        description: ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated histories contain the target. Quote it.
+                        description: ID of the history to restore, as `kvorumctl backup
+                          list` shows it. Required if several unrelated histories
+                          contain the target. Quote it.
                         maxLength: 64
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.recovery.restore.history is '' + self + '': must be 16 lowercase hexadecimal digits, as kvorumctl backup list shows them'''
+                        - messageExpression: '''spec.recovery.restore.history is ''
+                            + self + '': must be 16 lowercase hexadecimal digits,
+                            as kvorumctl backup list shows them'''
                           rule: self.matches('^[0-9a-f]{16}$')
                       schedule:
-                        description: KvorumBackupSchedule whose data to restore. Restores its latest recoverable state by default.
+                        description: KvorumBackupSchedule whose data to restore. Restores
+                          its latest recoverable state by default.
                         nullable: true
                         properties:
                           name:
@@ -7238,35 +8785,42 @@ spec:
                         - name
                         type: object
                       store:
-                        description: Bucket or PVC to restore from. Restores the latest recoverable state by default.
+                        description: Bucket or PVC to restore from. Restores the latest
+                          recoverable state by default.
                         nullable: true
                         properties:
                           caSecret:
-                            description: Secret whose `ca.crt` verifies the endpoint. Defaults to the public root certificates.
+                            description: Secret whose `ca.crt` verifies the endpoint.
+                              Defaults to the public root certificates.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                           credentialsSecret:
-                            description: 'Secret whose keys become environment variables: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
+                            description: 'Secret whose keys become environment variables:
+                              `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, `GOOGLE_SERVICE_ACCOUNT_KEY`,
+                              or `AZURE_STORAGE_ACCOUNT_NAME` and `AZURE_STORAGE_ACCOUNT_KEY`.'
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                             type: string
                           encryption:
-                            description: S3 server-side encryption of new objects. Defaults to the bucket's setting.
+                            description: S3 server-side encryption of new objects.
+                              Defaults to the bucket's setting.
                             nullable: true
                             properties:
                               kmsKeyId:
-                                description: ID or ARN of the KMS key. Defaults to the account's key for S3.
+                                description: ID or ARN of the KMS key. Defaults to
+                                  the account's key for S3.
                                 maxLength: 2048
                                 minLength: 1
                                 nullable: true
                                 type: string
                               type:
-                                description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                                description: '`AES256` uses keys managed by S3 (SSE-S3).
+                                  `KMS` uses a KMS key (SSE-KMS).'
                                 enum:
                                 - AES256
                                 - KMS
@@ -7275,109 +8829,152 @@ spec:
                             - type
                             type: object
                             x-kubernetes-validations:
-                            - message: store.encryption.kmsKeyId requires type KMS; change the type or remove the key
+                            - message: store.encryption.kmsKeyId requires type KMS;
+                                change the type or remove the key
                               rule: '!has(self.kmsKeyId) || self.type == ''KMS'''
                           endpoint:
-                            description: URL of a compatible or private service, such as `https://s3.example.com:9000`. Defaults to the cloud provider's endpoint.
+                            description: URL of a compatible or private service, such
+                              as `https://s3.example.com:9000`. Defaults to the cloud
+                              provider's endpoint.
                             maxLength: 1024
                             minLength: 1
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: store.endpoint must be http[s]://HOST[:PORT][/PATH], without credentials or a query
+                            - message: store.endpoint must be http[s]://HOST[:PORT][/PATH],
+                                without credentials or a query
                               rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
                           persistentVolumeClaim:
-                            description: Existing PVC in the same namespace to use instead of an object store.
+                            description: Existing PVC in the same namespace to use
+                              instead of an object store.
                             nullable: true
                             properties:
                               claimName:
-                                description: Name of the PVC. The operator never creates or deletes it.
+                                description: Name of the PVC. The operator never creates
+                                  or deletes it.
                                 maxLength: 253
                                 minLength: 1
                                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                                 type: string
                               path:
-                                description: Relative path in the volume, such as `prod/db`. Defaults to the volume's root.
+                                description: Relative path in the volume, such as
+                                  `prod/db`. Defaults to the volume's root.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''store.persistentVolumeClaim.path is '' + self + '': must be a relative path such as prod/db, with no part that starts with a dot'''
+                                - messageExpression: '''store.persistentVolumeClaim.path
+                                    is '' + self + '': must be a relative path such
+                                    as prod/db, with no part that starts with a dot'''
                                   rule: self.matches('^[-A-Za-z0-9_][-A-Za-z0-9_.]*(/[-A-Za-z0-9_][-A-Za-z0-9_.]*)*$')
                             required:
                             - claimName
                             type: object
                           region:
-                            description: Region of the S3 bucket. Defaults to the variable `AWS_REGION`, or else `us-east-1`.
+                            description: Region of the S3 bucket. Defaults to the
+                              variable `AWS_REGION`, or else `us-east-1`.
                             maxLength: 64
                             minLength: 1
                             nullable: true
                             pattern: ^[-A-Za-z0-9_]+$
                             type: string
                           timeoutSeconds:
-                            description: Seconds that a request to an object store may stall. Raise it for a slow link. Defaults to 30.
+                            description: Seconds that a request to an object store
+                              may stall. Raise it for a slow link. Defaults to 30.
                             format: int32
-                            maximum: 3600.0
-                            minimum: 1.0
+                            maximum: 3600
+                            minimum: 1
                             nullable: true
                             type: integer
                           url:
-                            description: 'Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each cluster its own prefix.'
+                            description: 'Bucket and prefix: `s3://BUCKET/PREFIX`,
+                              `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give
+                              each cluster its own prefix.'
                             maxLength: 1024
                             minLength: 1
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, without credentials or a query
+                            - message: store.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX
+                                or az://CONTAINER/PREFIX, without credentials or a
+                                query
                               rule: self.matches('^(s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?#]*)?$')
                           virtualHostedStyle:
                             default: false
-                            description: Addresses the S3 bucket by host name instead of by path. Leave the bucket out of `endpoint`, because it is added to the host name. Defaults to false.
+                            description: Addresses the S3 bucket by host name instead
+                              of by path. Leave the bucket out of `endpoint`, because
+                              it is added to the host name. Defaults to false.
                             type: boolean
                           workloadIdentity:
                             default: false
-                            description: Gets credentials from the cloud identity of `pod.serviceAccountName` or of the node. Defaults to false.
+                            description: Gets credentials from the cloud identity
+                              of `pod.serviceAccountName` or of the node. Defaults
+                              to false.
                             type: boolean
                         type: object
                         x-kubernetes-validations:
                         - message: set exactly one of store.url and store.persistentVolumeClaim
                           rule: has(self.url) != has(self.persistentVolumeClaim)
-                        - message: store.endpoint, credentialsSecret, caSecret and workloadIdentity require store.url; remove them
-                          rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret) || has(self.caSecret) || self.workloadIdentity)
-                        - message: 'store.url needs credentials: set store.credentialsSecret or store.workloadIdentity'
-                          rule: '!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity'
-                        - message: store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead
-                          rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith(''s3://''))'
+                        - message: store.endpoint, credentialsSecret, caSecret and
+                            workloadIdentity require store.url; remove them
+                          rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret)
+                            || has(self.caSecret) || self.workloadIdentity)
+                        - message: 'store.url needs credentials: set store.credentialsSecret
+                            or store.workloadIdentity'
+                          rule: '!has(self.url) || has(self.credentialsSecret) ||
+                            self.workloadIdentity'
+                        - message: store.region, encryption and virtualHostedStyle
+                            require an s3:// URL; remove them and configure the bucket
+                            or volume instead
+                          rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle)
+                            || (has(self.url) && self.url.startsWith(''s3://''))'
                       toRevision:
-                        description: Last revision to restore. It must be inside the store's recoverable window.
+                        description: Last revision to restore. It must be inside the
+                          store's recoverable window.
                         format: int64
-                        maximum: 9007199254740991.0
-                        minimum: 1.0
+                        maximum: 9007199254740991
+                        minimum: 1
                         nullable: true
                         type: integer
                       toTime:
-                        description: Point in time to restore, in RFC 3339 format, such as `2026-03-01T09:30:00Z`. It must be inside the store's recoverable window, and outside its gaps.
+                        description: Point in time to restore, in RFC 3339 format,
+                          such as `2026-03-01T09:30:00Z`. It must be inside the store's
+                          recoverable window, and outside its gaps.
                         format: date-time
                         maxLength: 64
                         nullable: true
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: spec.recovery.restore must set exactly one of backup, schedule, store and directory
-                      rule: '[has(self.backup), has(self.schedule), has(self.store), has(self.directory)].filter(set, set).size() == 1'
-                    - messageExpression: '''spec.recovery.restore sets'' + (has(self.backup) ? '' backup'' : '''') + (has(self.backupId) ? '' backupId'' : '''') + (has(self.toRevision) ? '' toRevision'' : '''') + (has(self.toTime) ? '' toTime'' : '''') + '': each selects the state to restore; keep one'''
-                      rule: '[has(self.backup), has(self.backupId), has(self.toRevision), has(self.toTime)].filter(set, set).size() <= 1'
-                    - messageExpression: '''spec.recovery.restore.history is '' + self.history + '': backup and backupId already select the data; remove it'''
+                    - message: spec.recovery.restore must set exactly one of backup,
+                        schedule, store and directory
+                      rule: '[has(self.backup), has(self.schedule), has(self.store),
+                        has(self.directory)].filter(set, set).size() == 1'
+                    - messageExpression: '''spec.recovery.restore sets'' + (has(self.backup)
+                        ? '' backup'' : '''') + (has(self.backupId) ? '' backupId''
+                        : '''') + (has(self.toRevision) ? '' toRevision'' : '''')
+                        + (has(self.toTime) ? '' toTime'' : '''') + '': each selects
+                        the state to restore; keep one'''
+                      rule: '[has(self.backup), has(self.backupId), has(self.toRevision),
+                        has(self.toTime)].filter(set, set).size() <= 1'
+                    - messageExpression: '''spec.recovery.restore.history is '' +
+                        self.history + '': backup and backupId already select the
+                        data; remove it'''
                       rule: '!has(self.history) || !(has(self.backup) || has(self.backupId))'
                   source:
-                    description: Member to rebuild the cluster from. Its log must contain every entry that the other survivors know is committed. Defaults to the survivor with the longest log. Changing it does not restart Pods.
+                    description: Member to rebuild the cluster from. Its log must
+                      contain every entry that the other survivors know is committed.
+                      Defaults to the survivor with the longest log. Changing it does
+                      not restart Pods.
                     maxLength: 63
                     minLength: 1
                     nullable: true
                     type: string
                   treatAsLost:
-                    description: Names of unreachable members that you know will not return. Recovery stops them if possible and keeps their PVCs. Empty by default. Changing it does not trigger a rolling update.
+                    description: Names of unreachable members that you know will not
+                      return. Recovery stops them if possible and keeps their PVCs.
+                      Empty by default. Changing it does not trigger a rolling update.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -7387,59 +8984,82 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .source
-                  messageExpression: '''spec.recovery.source is '' + self.source + '': must not also be listed in spec.recovery.treatAsLost'''
+                  messageExpression: '''spec.recovery.source is '' + self.source +
+                    '': must not also be listed in spec.recovery.treatAsLost'''
                   reason: FieldValueInvalid
-                  rule: '!has(self.source) || !has(self.treatAsLost) || !(self.source in self.treatAsLost)'
+                  rule: '!has(self.source) || !has(self.treatAsLost) || !(self.source
+                    in self.treatAsLost)'
               replacement:
                 default:
                   enabled: true
                   maxPerHour: 3
                   onDrain: Wait
                   unhealthyAfterSeconds: 300
-                description: Automatic replacement of failed members. The new member gets a new name and PVC. The old PVC is quarantined (see `storage.retention.quarantineHours`).
+                description: Automatic replacement of failed members. The new member
+                  gets a new name and PVC. The old PVC is quarantined (see `storage.retention.quarantineHours`).
                 properties:
                   enabled:
                     default: true
-                    description: Whether to replace failed members automatically. Defaults to true. Changing it does not restart Pods.
+                    description: Whether to replace failed members automatically.
+                      Defaults to true. Changing it does not restart Pods.
                     type: boolean
                   maxPerHour:
                     default: 3
-                    description: Maximum number of replacements in any hour, to contain a recurring fault. Learners are counted separately. Defaults to 3. Changing it does not restart Pods.
+                    description: Maximum number of replacements in any hour, to contain
+                      a recurring fault. Learners are counted separately. Defaults
+                      to 3. Changing it does not restart Pods.
                     format: int32
-                    maximum: 16.0
-                    minimum: 1.0
+                    maximum: 16
+                    minimum: 1
                     type: integer
                   onDrain:
                     default: Wait
-                    description: What to do when a member with a node-local volume is drained. `Wait` (default) waits for the node, unless the member is a learner. `Migrate` replaces the member on another node. Cordoning alone moves no member. Changing it does not restart Pods.
+                    description: What to do when a member with a node-local volume
+                      is drained. `Wait` (default) waits for the node, unless the
+                      member is a learner. `Migrate` replaces the member on another
+                      node. Cordoning alone moves no member. Changing it does not
+                      restart Pods.
                     enum:
                     - Wait
                     - Migrate
                     type: string
                   rebalance:
-                    description: Whether to move a member if the loss of one node or zone would cost the quorum, and a suitable node is free (see the `PlacementSafe` condition). The new member joins before the old one is removed. Defaults to false. Changing it does not restart Pods.
+                    description: Whether to move a member if the loss of one node
+                      or zone would cost the quorum, and a suitable node is free (see
+                      the `PlacementSafe` condition). The new member joins before
+                      the old one is removed. Defaults to false. Changing it does
+                      not restart Pods.
                     type: boolean
                   unhealthyAfterSeconds:
                     default: 300
-                    description: Seconds without contact with the leader before a member counts as failed. A member gets at least 20 s per GB of data, so that it can start. A member with a missing or corrupt volume fails immediately. Defaults to 300. Changing it does not restart Pods.
+                    description: Seconds without contact with the leader before a
+                      member counts as failed. A member gets at least 20 s per GB
+                      of data, so that it can start. A member with a missing or corrupt
+                      volume fails immediately. Defaults to 300. Changing it does
+                      not restart Pods.
                     format: int32
-                    maximum: 86400.0
-                    minimum: 10.0
+                    maximum: 86400
+                    minimum: 10
                     type: integer
                 type: object
               replicas:
                 default: 3
-                description: 'Number of voting members. Prefer an odd number: four members tolerate no more failures than three. Defaults to 3. Changing it adds or removes members one at a time, without a rolling update.'
+                description: 'Number of voting members. Prefer an odd number: four
+                  members tolerate no more failures than three. Defaults to 3. Changing
+                  it adds or removes members one at a time, without a rolling update.'
                 format: int32
-                maximum: 9.0
-                minimum: 1.0
+                maximum: 9
+                minimum: 1
                 type: integer
               service:
                 description: Settings for the client Service, `NAME-client`.
                 nullable: true
                 properties:
                   aliases:
-                    description: Additional `ClusterIP` Services for clients that expect a fixed name. The server certificate covers them. An existing Service of the same name is left alone and reported. Changing it does not restart Pods.
+                    description: Additional `ClusterIP` Services for clients that
+                      expect a fixed name. The server certificate covers them. An
+                      existing Service of the same name is left alone and reported.
+                      Changing it does not restart Pods.
                     items:
                       description: Another name for the client Service.
                       properties:
@@ -7451,8 +9071,8 @@ spec:
                         port:
                           description: Port of the Service. Defaults to 2379.
                           format: int32
-                          maximum: 65535.0
-                          minimum: 1.0
+                          maximum: 65535
+                          minimum: 1
                           nullable: true
                           type: integer
                       required:
@@ -7461,23 +9081,35 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.service.aliases has the name %s: use lowercase letters, digits and dashes, starting with a letter''.format([self.filter(item, !item.name.matches(''^[a-z]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
+                    - messageExpression: '''spec.service.aliases has the name %s:
+                        use lowercase letters, digits and dashes, starting with a
+                        letter''.format([self.filter(item, !item.name.matches(''^[a-z]([-a-z0-9]*[a-z0-9])?$''))[0].name])'
                       rule: '!self.exists(item, !item.name.matches(''^[a-z]([-a-z0-9]*[a-z0-9])?$''))'
-                    - messageExpression: '''spec.service.aliases has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
-                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
+                    - messageExpression: '''spec.service.aliases has the name %s:
+                        names must be unique''.format([self.filter(item, self.filter(other,
+                        other.name == item.name).size() > 1)[0].name])'
+                      rule: '!self.exists(item, self.filter(other, other.name == item.name).size()
+                        > 1)'
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Extra annotations of the Service. Changing it does not restart Pods.
+                    description: Extra annotations of the Service. Changing it does
+                      not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.service.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.service.annotations has the invalid
+                        key %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
-                    - messageExpression: '''spec.service.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                    - messageExpression: '''spec.service.annotations sets %s: the
+                        prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item,
+                        item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   externalTrafficPolicy:
-                    description: For `NodePort` and `LoadBalancer`. `Local` preserves client addresses. Defaults to `Cluster`. Changing it does not restart Pods.
+                    description: For `NodePort` and `LoadBalancer`. `Local` preserves
+                      client addresses. Defaults to `Cluster`. Changing it does not
+                      restart Pods.
                     enum:
                     - Cluster
                     - Local
@@ -7488,22 +9120,30 @@ spec:
                     additionalProperties:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
                       type: string
-                    description: Extra labels of the Service. The operator's labels take precedence. Changing it does not restart Pods.
+                    description: Extra labels of the Service. The operator's labels
+                      take precedence. Changing it does not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.service.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.service.labels has the invalid key
+                        %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
-                    - messageExpression: '''spec.service.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                    - messageExpression: '''spec.service.labels sets %s: the prefix
+                        kvorum.dev/ is reserved; use another key''.format([self.filter(item,
+                        item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   loadBalancerClass:
-                    description: Load balancer implementation. Kubernetes accepts a change only together with `type`. Changing it does not restart Pods.
+                    description: Load balancer implementation. Kubernetes accepts
+                      a change only together with `type`. Changing it does not restart
+                      Pods.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   loadBalancerSourceRanges:
-                    description: CIDR ranges that may use the load balancer. Defaults to all. Changing it does not restart Pods.
+                    description: CIDR ranges that may use the load balancer. Defaults
+                      to all. Changing it does not restart Pods.
                     items:
                       maxLength: 64
                       minLength: 1
@@ -7511,18 +9151,22 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.service.loadBalancerSourceRanges has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item, !isCIDR(item))[0]])'
+                    - messageExpression: '''spec.service.loadBalancerSourceRanges
+                        has the range %s: use a CIDR range such as 10.0.0.0/8''.format([self.filter(item,
+                        !isCIDR(item))[0]])'
                       rule: '!self.exists(item, !isCIDR(item))'
                   nodePort:
-                    description: Port on each node, for `NodePort` and `LoadBalancer`. Defaults to a free one. Changing it does not restart Pods.
+                    description: Port on each node, for `NodePort` and `LoadBalancer`.
+                      Defaults to a free one. Changing it does not restart Pods.
                     format: int32
-                    maximum: 65535.0
-                    minimum: 1.0
+                    maximum: 65535
+                    minimum: 1
                     nullable: true
                     type: integer
                   type:
                     default: ClusterIP
-                    description: Type of the Service. Defaults to `ClusterIP`. Changing it does not restart Pods.
+                    description: Type of the Service. Defaults to `ClusterIP`. Changing
+                      it does not restart Pods.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -7530,20 +9174,27 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''spec.service.nodePort is set, but the type is %s: remove it or use NodePort or LoadBalancer''.format([self.type])'
+                - messageExpression: '''spec.service.nodePort is set, but the type
+                    is %s: remove it or use NodePort or LoadBalancer''.format([self.type])'
                   rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
-                - messageExpression: '''spec.service.externalTrafficPolicy is set, but the type is %s: remove it or use NodePort or LoadBalancer''.format([self.type])'
+                - messageExpression: '''spec.service.externalTrafficPolicy is set,
+                    but the type is %s: remove it or use NodePort or LoadBalancer''.format([self.type])'
                   rule: '!has(self.externalTrafficPolicy) || self.type != ''ClusterIP'''
-                - messageExpression: '''spec.service.loadBalancerClass is set, but the type is %s: remove it or use LoadBalancer''.format([self.type])'
+                - messageExpression: '''spec.service.loadBalancerClass is set, but
+                    the type is %s: remove it or use LoadBalancer''.format([self.type])'
                   rule: '!has(self.loadBalancerClass) || self.type == ''LoadBalancer'''
-                - messageExpression: '''spec.service.loadBalancerSourceRanges is set, but the type is %s: remove it or use LoadBalancer''.format([self.type])'
+                - messageExpression: '''spec.service.loadBalancerSourceRanges is set,
+                    but the type is %s: remove it or use LoadBalancer''.format([self.type])'
                   rule: '!has(self.loadBalancerSourceRanges) || self.type == ''LoadBalancer'''
               snapshotCount:
                 default: 10000
-                description: Number of applied entries after which a member saves a checkpoint and truncates its Raft log. Lower values shorten startup but write more to disk. Defaults to 10000. Changing it triggers a rolling update.
+                description: Number of applied entries after which a member saves
+                  a checkpoint and truncates its Raft log. Lower values shorten startup
+                  but write more to disk. Defaults to 10000. Changing it triggers
+                  a rolling update.
                 format: int64
-                maximum: 100000000.0
-                minimum: 1.0
+                maximum: 100000000
+                minimum: 1
                 type: integer
               storage:
                 default:
@@ -7558,16 +9209,24 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Extra annotations of the members' PVCs. Changing it does not restart Pods.
+                    description: Extra annotations of the members' PVCs. Changing
+                      it does not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.storage.annotations has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.storage.annotations has the invalid
+                        key %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''(?i)^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
-                    - messageExpression: '''spec.storage.annotations sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                    - messageExpression: '''spec.storage.annotations sets %s: the
+                        prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item,
+                        item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   className:
-                    description: StorageClass of the PVCs. Defaults to the Kubernetes default class. Setting another class replaces the members one at a time, instead of a rolling update. Unsetting it affects only new members.
+                    description: StorageClass of the PVCs. Defaults to the Kubernetes
+                      default class. Setting another class replaces the members one
+                      at a time, instead of a rolling update. Unsetting it affects
+                      only new members.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -7576,24 +9235,35 @@ spec:
                     additionalProperties:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
                       type: string
-                    description: Extra labels of the members' PVCs. The operator's labels take precedence. Changing it does not restart Pods.
+                    description: Extra labels of the members' PVCs. The operator's
+                      labels take precedence. Changing it does not restart Pods.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.storage.labels has the invalid key %s: use a name such as team or example.com/team''.format([self.filter(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                    - messageExpression: '''spec.storage.labels has the invalid key
+                        %s: use a name such as team or example.com/team''.format([self.filter(item,
+                        !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
                       rule: '!self.exists(item, !item.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
-                    - messageExpression: '''spec.storage.labels sets %s: the prefix kvorum.dev/ is reserved; use another key''.format([self.filter(item, item.startsWith(''kvorum.dev/''))[0]])'
+                    - messageExpression: '''spec.storage.labels sets %s: the prefix
+                        kvorum.dev/ is reserved; use another key''.format([self.filter(item,
+                        item.startsWith(''kvorum.dev/''))[0]])'
                       rule: '!self.exists(item, item.startsWith(''kvorum.dev/''))'
                   quota:
-                    description: 'Space quota for keys and their history, as a quantity from `1Mi` to half of `size`. The `QuotaPressure` condition warns at 80%, and the cluster rejects puts at 100%. Defaults to a value derived from `size`: 2Gi for 5Gi. Changing it triggers a rolling update.'
+                    description: 'Space quota for keys and their history, as a quantity
+                      from `1Mi` to half of `size`. The `QuotaPressure` condition
+                      warns at 80%, and the cluster rejects puts at 100%. Defaults
+                      to a value derived from `size`: 2Gi for 5Gi. Changing it triggers
+                      a rolling update.'
                     maxLength: 20
                     minLength: 1
                     nullable: true
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.storage.quota is '' + self + '': must be a quantity of at least 1Mi, such as 2Gi'''
-                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
+                    - messageExpression: '''spec.storage.quota is '' + self + '':
+                        must be a quantity of at least 1Mi, such as 2Gi'''
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi'))
+                        >= 0
                   retention:
                     default:
                       onDelete: Retain
@@ -7604,72 +9274,105 @@ spec:
                     properties:
                       onDelete:
                         default: Retain
-                        description: What happens to the PVCs when you delete the cluster. `Retain` (default) keeps them, and a new cluster with the same name adopts them. `Delete` deletes them. Changing it does not restart Pods.
+                        description: What happens to the PVCs when you delete the
+                          cluster. `Retain` (default) keeps them, and a new cluster
+                          with the same name adopts them. `Delete` deletes them. Changing
+                          it does not restart Pods.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       onScaleIn:
                         default: Retain
-                        description: What happens to a member's PVC on scale-in. `Retain` (default) keeps it but never reuses it. `Delete` deletes it. Changing it does not restart Pods.
+                        description: What happens to a member's PVC on scale-in. `Retain`
+                          (default) keeps it but never reuses it. `Delete` deletes
+                          it. Changing it does not restart Pods.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       quarantineHours:
                         default: 168
-                        description: Hours to keep the PVC of a replaced or migrated member (see `status.quarantined`). None is deleted while a member is unhealthy. Defaults to 168 (7 days). Changing it does not restart Pods.
+                        description: Hours to keep the PVC of a replaced or migrated
+                          member (see `status.quarantined`). None is deleted while
+                          a member is unhealthy. Defaults to 168 (7 days). Changing
+                          it does not restart Pods.
                         format: int32
-                        maximum: 8760.0
-                        minimum: 1.0
+                        maximum: 8760
+                        minimum: 1
                         type: integer
                       quarantineMax:
                         default: 8
-                        description: Maximum number of quarantined PVCs. The oldest is deleted first. Defaults to 8. Changing it does not restart Pods.
+                        description: Maximum number of quarantined PVCs. The oldest
+                          is deleted first. Defaults to 8. Changing it does not restart
+                          Pods.
                         format: int32
-                        maximum: 32.0
-                        minimum: 1.0
+                        maximum: 32
+                        minimum: 1
                         type: integer
                     type: object
                   size:
                     default: 5Gi
-                    description: Size of each PVC, as a quantity such as `8Gi`. Defaults to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`. An increase expands existing PVCs if the StorageClass allows it, and otherwise applies only to new members. Expanding a volume smaller than 4.5Gi triggers a rolling update, which raises the space quota.
+                    description: Size of each PVC, as a quantity such as `8Gi`. Defaults
+                      to `5Gi`. Must be at least `64Mi` and at least `status.provisionedSize`.
+                      An increase expands existing PVCs if the StorageClass allows
+                      it, and otherwise applies only to new members. Expanding a volume
+                      smaller than 4.5Gi triggers a rolling update, which raises the
+                      space quota.
                     maxLength: 20
                     minLength: 1
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.storage.size is '' + self + '': must be at least 64Mi, such as 8Gi'''
+                    - messageExpression: '''spec.storage.size is '' + self + '': must
+                        be at least 64Mi, such as 8Gi'''
                       optionalOldSelf: true
-                      rule: quantity(self).compareTo(quantity('64Mi')) >= 0 || (oldSelf.hasValue() && self == oldSelf.value())
+                      rule: quantity(self).compareTo(quantity('64Mi')) >= 0 || (oldSelf.hasValue()
+                        && self == oldSelf.value())
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''spec.storage.quota is %s: must be at most half of spec.storage.size (%s), because a volume also holds a snapshot''.format([self.quota, self.size])'
-                  rule: '!has(self.quota) || !isQuantity(self.quota) || quantity(self.quota).add(quantity(self.quota)).compareTo(quantity(self.size)) <= 0'
+                - messageExpression: '''spec.storage.quota is %s: must be at most
+                    half of spec.storage.size (%s), because a volume also holds a
+                    snapshot''.format([self.quota, self.size])'
+                  rule: '!has(self.quota) || !isQuantity(self.quota) || quantity(self.quota).add(quantity(self.quota)).compareTo(quantity(self.size))
+                    <= 0'
               timing:
                 default:
                   electionTimeoutMs: 1000
                   heartbeatIntervalMs: 100
                   mode: Fixed
-                description: Raft heartbeat interval and election timeout. Tune them to the latency between members.
+                description: Raft heartbeat interval and election timeout. Tune them
+                  to the latency between members.
                 properties:
                   electionTimeoutMs:
                     default: 1000
-                    description: Time without a heartbeat before a follower starts an election, in milliseconds. Use about ten times the round-trip time, and at least five heartbeat intervals. Defaults to 1000. Changing it triggers a rolling update.
+                    description: Time without a heartbeat before a follower starts
+                      an election, in milliseconds. Use about ten times the round-trip
+                      time, and at least five heartbeat intervals. Defaults to 1000.
+                      Changing it triggers a rolling update.
                     format: int32
-                    maximum: 50000.0
-                    minimum: 5.0
+                    maximum: 50000
+                    minimum: 5
                     type: integer
                   heartbeatIntervalMs:
                     default: 100
-                    description: Interval between leader heartbeats, in milliseconds. Use about the longest round-trip time between members. Defaults to 100. Changing it triggers a rolling update.
+                    description: Interval between leader heartbeats, in milliseconds.
+                      Use about the longest round-trip time between members. Defaults
+                      to 100. Changing it triggers a rolling update.
                     format: int32
-                    maximum: 10000.0
-                    minimum: 1.0
+                    maximum: 10000
+                    minimum: 1
                     type: integer
                   mode:
                     default: Fixed
-                    description: '`Fixed` (default) uses `heartbeatIntervalMs` and `electionTimeoutMs`. `Auto` starts with them, then adjusts them if they are too short for the measured round-trip time or twice as long as needed. Adjustments happen at most once a day, require all members to be healthy, and never go below 100 and 1000 ms. They appear in `status.timing` and override the spec until you return to `Fixed`. A rolling update follows only if the effective values change.'
+                    description: '`Fixed` (default) uses `heartbeatIntervalMs` and
+                      `electionTimeoutMs`. `Auto` starts with them, then adjusts them
+                      if they are too short for the measured round-trip time or twice
+                      as long as needed. Adjustments happen at most once a day, require
+                      all members to be healthy, and never go below 100 and 1000 ms.
+                      They appear in `status.timing` and override the spec until you
+                      return to `Fixed`. A rolling update follows only if the effective
+                      values change.'
                     enum:
                     - Fixed
                     - Auto
@@ -7677,52 +9380,69 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .electionTimeoutMs
-                  messageExpression: '''spec.timing.electionTimeoutMs is %d: must be at least five times spec.timing.heartbeatIntervalMs, which is %d, so %d or more''.format([self.electionTimeoutMs, self.heartbeatIntervalMs, 5 * self.heartbeatIntervalMs])'
+                  messageExpression: '''spec.timing.electionTimeoutMs is %d: must
+                    be at least five times spec.timing.heartbeatIntervalMs, which
+                    is %d, so %d or more''.format([self.electionTimeoutMs, self.heartbeatIntervalMs,
+                    5 * self.heartbeatIntervalMs])'
                   reason: FieldValueInvalid
                   rule: self.electionTimeoutMs >= 5 * self.heartbeatIntervalMs
               tls:
-                description: 'TLS for peers and clients. `tls: {}` enables it with certificates from the operator''s own CAs. Disabled by default. Adding or removing it triggers a rolling update, in which each member restarts twice.'
+                description: 'TLS for peers and clients. `tls: {}` enables it with
+                  certificates from the operator''s own CAs. Disabled by default.
+                  Adding or removing it triggers a rolling update, in which each member
+                  restarts twice.'
                 nullable: true
                 properties:
                   allowPlaintextClients:
                     default: false
-                    description: Also accepts unencrypted clients on the client port, while you move applications to TLS. Defaults to false. Changing it triggers a rolling update.
+                    description: Also accepts unencrypted clients on the client port,
+                      while you move applications to TLS. Defaults to false. Changing
+                      it triggers a rolling update.
                     type: boolean
                   caGeneration:
                     default: 0
-                    description: Increase this number to rotate the operator's CAs now. Defaults to 0. Changing it does not restart Pods.
+                    description: Increase this number to rotate the operator's CAs
+                      now. Defaults to 0. Changing it does not restart Pods.
                     format: int32
-                    maximum: 1000000.0
-                    minimum: 0.0
+                    maximum: 1000000
+                    minimum: 0
                     type: integer
                   caValidityDays:
                     default: 3650
-                    description: Lifetime of the operator's CAs, including the tenant CA, in days. They are rotated when a third of it remains. Defaults to 3650. Changing it does not restart Pods.
+                    description: Lifetime of the operator's CAs, including the tenant
+                      CA, in days. They are rotated when a third of it remains. Defaults
+                      to 3650. Changing it does not restart Pods.
                     format: int32
-                    maximum: 36500.0
-                    minimum: 3.0
+                    maximum: 36500
+                    minimum: 3
                     type: integer
                   certManager:
-                    description: Requests the certificates from cert-manager. Changing it does not restart Pods.
+                    description: Requests the certificates from cert-manager. Changing
+                      it does not restart Pods.
                     nullable: true
                     properties:
                       issuerRef:
-                        description: Issuer of the server and client certificates. Changing it does not restart Pods.
+                        description: Issuer of the server and client certificates.
+                          Changing it does not restart Pods.
                         properties:
                           group:
-                            description: API group of the issuer. Defaults to `cert-manager.io`. Changing it does not restart Pods.
+                            description: API group of the issuer. Defaults to `cert-manager.io`.
+                              Changing it does not restart Pods.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           kind:
-                            description: '`Issuer` (default), `ClusterIssuer` or the kind of an external issuer. Changing it does not restart Pods.'
+                            description: '`Issuer` (default), `ClusterIssuer` or the
+                              kind of an external issuer. Changing it does not restart
+                              Pods.'
                             maxLength: 63
                             minLength: 1
                             nullable: true
                             type: string
                           name:
-                            description: Name of the issuer. Changing it does not restart Pods.
+                            description: Name of the issuer. Changing it does not
+                              restart Pods.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -7730,23 +9450,28 @@ spec:
                         - name
                         type: object
                       peerIssuerRef:
-                        description: Issuer of the peer certificate. Defaults to `issuerRef`. Changing it does not restart Pods.
+                        description: Issuer of the peer certificate. Defaults to `issuerRef`.
+                          Changing it does not restart Pods.
                         nullable: true
                         properties:
                           group:
-                            description: API group of the issuer. Defaults to `cert-manager.io`. Changing it does not restart Pods.
+                            description: API group of the issuer. Defaults to `cert-manager.io`.
+                              Changing it does not restart Pods.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           kind:
-                            description: '`Issuer` (default), `ClusterIssuer` or the kind of an external issuer. Changing it does not restart Pods.'
+                            description: '`Issuer` (default), `ClusterIssuer` or the
+                              kind of an external issuer. Changing it does not restart
+                              Pods.'
                             maxLength: 63
                             minLength: 1
                             nullable: true
                             type: string
                           name:
-                            description: Name of the issuer. Changing it does not restart Pods.
+                            description: Name of the issuer. Changing it does not
+                              restart Pods.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -7754,40 +9479,53 @@ spec:
                         - name
                         type: object
                       privateKey:
-                        description: Type of the private keys, if the issuer does not accept the default, ECDSA with 256 bits. Changing it reissues the certificates, and does not restart Pods.
+                        description: Type of the private keys, if the issuer does
+                          not accept the default, ECDSA with 256 bits. Changing it
+                          reissues the certificates, and does not restart Pods.
                         nullable: true
                         properties:
                           algorithm:
                             default: ECDSA
-                            description: '`ECDSA` (default), `RSA` or `Ed25519`. Changing it does not restart Pods.'
+                            description: '`ECDSA` (default), `RSA` or `Ed25519`. Changing
+                              it does not restart Pods.'
                             enum:
                             - ECDSA
                             - RSA
                             - Ed25519
                             type: string
                           size:
-                            description: 'Size in bits: 256 (default) or 384 for ECDSA, and 2048 (default), 3072 or 4096 for RSA. Changing it does not restart Pods.'
+                            description: 'Size in bits: 256 (default) or 384 for ECDSA,
+                              and 2048 (default), 3072 or 4096 for RSA. Changing it
+                              does not restart Pods.'
                             format: int32
-                            maximum: 2147483647.0
-                            minimum: -2147483648.0
+                            maximum: 2147483647
+                            minimum: -2147483648
                             nullable: true
                             type: integer
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''spec.tls.certManager.privateKey.size is %d: use 256 or 384 for ECDSA, 2048, 3072 or 4096 for RSA, and no size for Ed25519''.format([self.size])'
-                          rule: '!has(self.size) || self.algorithm == ''ECDSA'' && self.size in [256, 384] || self.algorithm == ''RSA'' && self.size in [2048, 3072, 4096]'
+                        - messageExpression: '''spec.tls.certManager.privateKey.size
+                            is %d: use 256 or 384 for ECDSA, 2048, 3072 or 4096 for
+                            RSA, and no size for Ed25519''.format([self.size])'
+                          rule: '!has(self.size) || self.algorithm == ''ECDSA'' &&
+                            self.size in [256, 384] || self.algorithm == ''RSA'' &&
+                            self.size in [2048, 3072, 4096]'
                     required:
                     - issuerRef
                     type: object
                   certificateValidityDays:
                     default: 365
-                    description: Lifetime of certificates from the operator or cert-manager, in days. They are renewed after two thirds of it. Defaults to 365. Changing it does not restart Pods.
+                    description: Lifetime of certificates from the operator or cert-manager,
+                      in days. They are renewed after two thirds of it. Defaults to
+                      365. Changing it does not restart Pods.
                     format: int32
-                    maximum: 3650.0
-                    minimum: 1.0
+                    maximum: 3650
+                    minimum: 1
                     type: integer
                   dnsNames:
-                    description: Additional DNS names for the server certificate, such as that of a load balancer. Changing it does not restart Pods.
+                    description: Additional DNS names for the server certificate,
+                      such as that of a load balancer. Changing it does not restart
+                      Pods.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -7795,10 +9533,13 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.tls.dnsNames contains %s: must be a lowercase DNS name, such as db.example.com''.format([self.filter(name, !name.matches(''^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$''))[0]])'
+                    - messageExpression: '''spec.tls.dnsNames contains %s: must be
+                        a lowercase DNS name, such as db.example.com''.format([self.filter(name,
+                        !name.matches(''^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$''))[0]])'
                       rule: self.all(name, name.matches('^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$'))
                   ipAddresses:
-                    description: Additional IP addresses for the server certificate. Changing it does not restart Pods.
+                    description: Additional IP addresses for the server certificate.
+                      Changing it does not restart Pods.
                     items:
                       maxLength: 45
                       minLength: 1
@@ -7806,10 +9547,14 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.tls.ipAddresses contains %s: must be an IP address, such as 192.0.2.1''.format([self.filter(address, !isIP(address))[0]])'
+                    - messageExpression: '''spec.tls.ipAddresses contains %s: must
+                        be an IP address, such as 192.0.2.1''.format([self.filter(address,
+                        !isIP(address))[0]])'
                       rule: self.all(address, isIP(address))
                   peerDnsNames:
-                    description: Additional DNS names for the peer certificate. Set it if your SRV records have targets that are not directly under `spec.bootstrap.srv.domain`. Changing it does not restart Pods.
+                    description: Additional DNS names for the peer certificate. Set
+                      it if your SRV records have targets that are not directly under
+                      `spec.bootstrap.srv.domain`. Changing it does not restart Pods.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -7817,35 +9562,48 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.tls.peerDnsNames contains %s: must be a lowercase DNS name, such as db.example.com''.format([self.filter(name, !name.matches(''^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$''))[0]])'
+                    - messageExpression: '''spec.tls.peerDnsNames contains %s: must
+                        be a lowercase DNS name, such as db.example.com''.format([self.filter(name,
+                        !name.matches(''^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$''))[0]])'
                       rule: self.all(name, name.matches('^([*][.])?[a-z0-9][-a-z0-9]*([.][a-z0-9][-a-z0-9]*)*$'))
                   requireClientCertificate:
                     default: true
-                    description: Requires TLS clients to present a certificate. Its common name is the user name if authentication is enabled. Defaults to true. Changing it triggers a rolling update.
+                    description: Requires TLS clients to present a certificate. Its
+                      common name is the user name if authentication is enabled. Defaults
+                      to true. Changing it triggers a rolling update.
                     type: boolean
                   rotationGraceSeconds:
                     default: 86400
-                    description: Time that applications get to reload the client Secret during a CA rotation, in seconds. Defaults to 86400. Changing it does not restart Pods.
+                    description: Time that applications get to reload the client Secret
+                      during a CA rotation, in seconds. Defaults to 86400. Changing
+                      it does not restart Pods.
                     format: int32
-                    maximum: 31536000.0
-                    minimum: 0.0
+                    maximum: 31536000
+                    minimum: 0
                     type: integer
                   secrets:
-                    description: Takes the certificates from Secrets that you provide and renew. Changing it does not restart Pods.
+                    description: Takes the certificates from Secrets that you provide
+                      and renew. Changing it does not restart Pods.
                     nullable: true
                     properties:
                       clientSecretName:
-                        description: Client certificate for the operator and applications. Its common name must not be `root`. Members accept all clients from its `ca.crt`. Changing it does not restart Pods.
+                        description: Client certificate for the operator and applications.
+                          Its common name must not be `root`. Members accept all clients
+                          from its `ca.crt`. Changing it does not restart Pods.
                         maxLength: 253
                         minLength: 1
                         type: string
                       peerSecretName:
-                        description: Certificate for `*.NAME-members.NAMESPACE.svc`, for server and client use. Changing it does not restart Pods.
+                        description: Certificate for `*.NAME-members.NAMESPACE.svc`,
+                          for server and client use. Changing it does not restart
+                          Pods.
                         maxLength: 253
                         minLength: 1
                         type: string
                       serverSecretName:
-                        description: Server certificate for `NAME-client.NAMESPACE.svc` and `*.NAME-members.NAMESPACE.svc`. Changing it does not restart Pods.
+                        description: Server certificate for `NAME-client.NAMESPACE.svc`
+                          and `*.NAME-members.NAMESPACE.svc`. Changing it does not
+                          restart Pods.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -7856,28 +9614,36 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: 'spec.tls sets both certManager and secrets: remove one of them'
+                - message: 'spec.tls sets both certManager and secrets: remove one
+                    of them'
                   reason: FieldValueInvalid
                   rule: '!(has(self.certManager) && has(self.secrets))'
-                - messageExpression: '''spec.tls.caValidityDays is %d: must be at least three times spec.tls.certificateValidityDays, so %d or more''.format([self.caValidityDays, 3 * self.certificateValidityDays])'
+                - messageExpression: '''spec.tls.caValidityDays is %d: must be at
+                    least three times spec.tls.certificateValidityDays, so %d or more''.format([self.caValidityDays,
+                    3 * self.certificateValidityDays])'
                   reason: FieldValueInvalid
-                  rule: has(self.certManager) || has(self.secrets) || self.caValidityDays >= 3 * self.certificateValidityDays
+                  rule: has(self.certManager) || has(self.secrets) || self.caValidityDays
+                    >= 3 * self.certificateValidityDays
             type: object
           status:
             default:
               observedGeneration: -1
-            description: Most recently observed state of the cluster. Only the operator writes it.
+            description: Most recently observed state of the cluster. Only the operator
+              writes it.
             nullable: true
             properties:
               auth:
-                description: Users and roles that the operator manages, and their Secrets.
+                description: Users and roles that the operator manages, and their
+                  Secrets.
                 nullable: true
                 properties:
                   enabled:
-                    description: Whether the cluster enforced authentication when it was last checked.
+                    description: Whether the cluster enforced authentication when
+                      it was last checked.
                     type: boolean
                   roles:
-                    description: Managed roles. A role that is removed from the spec stays listed until it is deleted.
+                    description: Managed roles. A role that is removed from the spec
+                      stays listed until it is deleted.
                     items:
                       maxLength: 63
                       type: string
@@ -7888,7 +9654,8 @@ spec:
                     properties:
                       key:
                         default: password
-                        description: Key of the password, which must be 1 to 72 bytes of UTF-8. Defaults to `password`.
+                        description: Key of the password, which must be 1 to 72 bytes
+                          of UTF-8. Defaults to `password`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -7901,10 +9668,12 @@ spec:
                     - name
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''spec.auth refers to the Secret %s: a Secret name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
+                    - messageExpression: '''spec.auth refers to the Secret %s: a Secret
+                        name consists of lowercase letters, digits, dashes and dots''.format([self.name])'
                       rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
                   users:
-                    description: Managed users. A user that is removed from the spec stays listed until it is deleted.
+                    description: Managed users. A user that is removed from the spec
+                      stays listed until it is deleted.
                     items:
                       description: A managed user.
                       properties:
@@ -7913,7 +9682,8 @@ spec:
                           maxLength: 63
                           type: string
                         secretName:
-                          description: Secret with the user's password or certificate. Unset if you issue the certificate yourself.
+                          description: Secret with the user's password or certificate.
+                            Unset if you issue the certificate yourself.
                           maxLength: 253
                           nullable: true
                           type: string
@@ -7927,7 +9697,8 @@ spec:
                 - rootPasswordSecretRef
                 type: object
               clusterId:
-                description: Cluster ID in hexadecimal. Set when bootstrap completes. A restore in place changes it.
+                description: Cluster ID in hexadecimal. Set when bootstrap completes.
+                  A restore in place changes it.
                 maxLength: 16
                 nullable: true
                 type: string
@@ -7950,19 +9721,35 @@ spec:
                       format: int64
                       type: integer
                     reason:
-                      description: Machine-readable reason in CamelCase. Later releases may add reasons.
+                      description: Machine-readable reason in CamelCase. Later releases
+                        may add reasons.
                       maxLength: 1024
                       minLength: 1
                       type: string
                     status:
-                      description: Status of the condition. `Unknown` if the operator's view is stale.
+                      description: Status of the condition. `Unknown` if the operator's
+                        view is stale.
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
-                      description: '`Ready` (healthy and matching the spec), `AuthReady` (`spec.auth` is enforced), `Available` (a quorum is serving), `Progressing` (an operation is running), `Degraded` (needs attention), `MembershipDrift` (has members that the operator did not create), `QuotaPressure` (near the space quota), `QuorumLost`, `Recovery` (disaster recovery is in progress), `DataLost` (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew` (over one second), `TimingMismatch` (Raft timing is too short for the network), `ConnectionSecretsReady` (`spec.connectionSecrets` is published), `TLSReady` (TLS is enforced with valid certificates), `DataImported` (the restore or migration has completed), `WayBackAvailable` (the migration''s source can become the primary again), `PlacementSafe` (the quorum survives the loss of any one node or zone), `EvenSize` (`spec.replicas` is even) or `FeatureLevelReady` (at the desired feature level). Later releases may add types.'
+                      description: '`Ready` (healthy and matching the spec), `AuthReady`
+                        (`spec.auth` is enforced), `Available` (a quorum is serving),
+                        `Progressing` (an operation is running), `Degraded` (needs
+                        attention), `MembershipDrift` (has members that the operator
+                        did not create), `QuotaPressure` (near the space quota), `QuorumLost`,
+                        `Recovery` (disaster recovery is in progress), `DataLost`
+                        (no volume is left), `DataDiffers` (hash mismatch), `ClockSkew`
+                        (over one second), `TimingMismatch` (Raft timing is too short
+                        for the network), `ConnectionSecretsReady` (`spec.connectionSecrets`
+                        is published), `TLSReady` (TLS is enforced with valid certificates),
+                        `DataImported` (the restore or migration has completed), `WayBackAvailable`
+                        (the migration''s source can become the primary again), `PlacementSafe`
+                        (the quorum survives the loss of any one node or zone), `EvenSize`
+                        (`spec.replicas` is even) or `FeatureLevelReady` (at the desired
+                        feature level). Later releases may add types.'
                       maxLength: 316
                       minLength: 1
                       type: string
@@ -7979,7 +9766,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               connectionSecrets:
-                description: The connection Secrets that the operator has filled. One that is removed from the spec stays listed until it is deleted or emptied.
+                description: The connection Secrets that the operator has filled.
+                  One that is removed from the spec stays listed until it is deleted
+                  or emptied.
                 items:
                   description: A connection Secret that the operator has filled.
                   properties:
@@ -7998,27 +9787,32 @@ spec:
                 maxItems: 256
                 type: array
               credentialsSecret:
-                description: Secret with the service credentials of the operator and of backups. Set if the cluster has `tls` or `auth`, or was restored or migrated. Delete the Secret to rotate them.
+                description: Secret with the service credentials of the operator and
+                  of backups. Set if the cluster has `tls` or `auth`, or was restored
+                  or migrated. Delete the Secret to rotate them.
                 maxLength: 253
                 nullable: true
                 type: string
               endpoints:
-                description: 'URLs for clients: that of the client Service, or those of the voters without Kubernetes.'
+                description: 'URLs for clients: that of the client Service, or those
+                  of the voters without Kubernetes.'
                 items:
                   maxLength: 512
                   type: string
                 maxItems: 64
                 type: array
               epoch:
-                description: 'Recovery epoch: the number of recoveries and the ID of the last plan. Absent if there was none.'
+                description: 'Recovery epoch: the number of recoveries and the ID
+                  of the last plan. Absent if there was none.'
                 maxLength: 64
                 nullable: true
                 type: string
               featureLevel:
-                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, and level 2 needs 0.3 or later.
+                description: Feature level of the cluster. Level 1 needs Kvorum 0.2
+                  or later, and level 2 needs 0.3 or later.
                 format: int32
-                maximum: 2147483647.0
-                minimum: -2147483648.0
+                maximum: 2147483647
+                minimum: -2147483648
                 nullable: true
                 type: integer
               founding:
@@ -8027,10 +9821,12 @@ spec:
                 properties:
                   attempt:
                     default: 0
-                    description: Bootstrap attempt number. With operator-managed discovery, losing a volume during bootstrap starts a new attempt with a new token.
+                    description: Bootstrap attempt number. With operator-managed discovery,
+                      losing a volume during bootstrap starts a new attempt with a
+                      new token.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   by:
                     description: Discovery token or DNS domain in use.
@@ -8038,7 +9834,8 @@ spec:
                     nullable: true
                     type: string
                   leave:
-                    description: Bootstrap grants. A wiped volume gets a new ID, so it cannot bootstrap an empty cluster by accident.
+                    description: Bootstrap grants. A wiped volume gets a new ID, so
+                      it cannot bootstrap an empty cluster by accident.
                     items:
                       description: A bootstrap grant for one data directory.
                       properties:
@@ -8068,7 +9865,8 @@ spec:
                       format: date-time
                       type: string
                     ended:
-                      description: When the operation completed or was superseded. Absent while it is in progress.
+                      description: When the operation completed or was superseded.
+                        Absent while it is in progress.
                       format: date-time
                       nullable: true
                       type: string
@@ -8109,7 +9907,8 @@ spec:
                 maxItems: 10
                 type: array
               image:
-                description: 'Image used while `spec.image` is unset: the operator''s default when the cluster was created.'
+                description: 'Image used while `spec.image` is unset: the operator''s
+                  default when the cluster was created.'
                 maxLength: 1024
                 nullable: true
                 type: string
@@ -8118,12 +9917,14 @@ spec:
                 nullable: true
                 properties:
                   confirmation:
-                    description: Single-use value for `spec.recovery.restore.confirm`. It changes if you change the source or the target.
+                    description: Single-use value for `spec.recovery.restore.confirm`.
+                      It changes if you change the source or the target.
                     maxLength: 64
                     nullable: true
                     type: string
                   current:
-                    description: The restore in progress. `status.restore` shows the transfer of its data.
+                    description: The restore in progress. `status.restore` shows the
+                      transfer of its data.
                     nullable: true
                     properties:
                       confirmation:
@@ -8131,7 +9932,9 @@ spec:
                         maxLength: 64
                         type: string
                       phase:
-                        description: '`Verifying` reads the backup while the old members still serve. `Stopping` stops them. `Restoring` loads new members. `Reverting` deletes the new members after a cancellation.'
+                        description: '`Verifying` reads the backup while the old members
+                          still serve. `Stopping` stops them. `Restoring` loads new
+                          members. `Reverting` deletes the new members after a cancellation.'
                         enum:
                         - Verifying
                         - Stopping
@@ -8139,7 +9942,8 @@ spec:
                         - Reverting
                         type: string
                       replaced:
-                        description: The cluster that a cancellation returns to. Set once its members have stopped.
+                        description: The cluster that a cancellation returns to. Set
+                          once its members have stopped.
                         nullable: true
                         properties:
                           clusterId:
@@ -8173,7 +9977,8 @@ spec:
                             nullable: true
                             properties:
                               changing:
-                                description: Whether the operator started a membership change that it has not seen complete.
+                                description: Whether the operator started a membership
+                                  change that it has not seen complete.
                                 type: boolean
                               index:
                                 description: Log index of the last membership change.
@@ -8189,11 +9994,15 @@ spec:
                                       maxLength: 16
                                       type: string
                                     name:
-                                      description: Name of the member. Empty if it never started and the operator did not create it.
+                                      description: Name of the member. Empty if it
+                                        never started and the operator did not create
+                                        it.
                                       maxLength: 253
                                       type: string
                                     volume:
-                                      description: Identity of the backing volume. Used to detect a volume that was replaced by a copy.
+                                      description: Identity of the backing volume.
+                                        Used to detect a volume that was replaced
+                                        by a copy.
                                       maxLength: 253
                                       nullable: true
                                       type: string
@@ -8204,17 +10013,20 @@ spec:
                                 maxItems: 64
                                 type: array
                               managed:
-                                description: Whether only the operator could have changed the membership since this record was taken.
+                                description: Whether only the operator could have
+                                  changed the membership since this record was taken.
                                 type: boolean
                               nextOrdinal:
                                 default: 0
-                                description: Next member ordinal at the time of this record. Used to detect a stale record.
+                                description: Next member ordinal at the time of this
+                                  record. Used to detect a stale record.
                                 format: int32
-                                maximum: 2147483647.0
-                                minimum: -2147483648.0
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               unsynced:
-                                description: Whether members may be running without fsync.
+                                description: Whether members may be running without
+                                  fsync.
                                 type: boolean
                               voters:
                                 description: Voting members.
@@ -8226,11 +10038,15 @@ spec:
                                       maxLength: 16
                                       type: string
                                     name:
-                                      description: Name of the member. Empty if it never started and the operator did not create it.
+                                      description: Name of the member. Empty if it
+                                        never started and the operator did not create
+                                        it.
                                       maxLength: 253
                                       type: string
                                     volume:
-                                      description: Identity of the backing volume. Used to detect a volume that was replaced by a copy.
+                                      description: Identity of the backing volume.
+                                        Used to detect a volume that was replaced
+                                        by a copy.
                                       maxLength: 253
                                       nullable: true
                                       type: string
@@ -8245,10 +10061,11 @@ spec:
                             - voters
                             type: object
                           nextOrdinal:
-                            description: Its members have lower ordinals than this one.
+                            description: Its members have lower ordinals than this
+                              one.
                             format: int32
-                            maximum: 2147483647.0
-                            minimum: -2147483648.0
+                            maximum: 2147483647
+                            minimum: -2147483648
                             type: integer
                         required:
                         - nextOrdinal
@@ -8268,10 +10085,11 @@ spec:
                     - startTime
                     type: object
                   firstOrdinal:
-                    description: Ordinal of the first member of the last successful restore. Earlier PVCs hold replaced data.
+                    description: Ordinal of the first member of the last successful
+                      restore. Earlier PVCs hold replaced data.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     nullable: true
                     type: integer
                   last:
@@ -8287,11 +10105,13 @@ spec:
                         maxLength: 64
                         type: string
                       message:
-                        description: The restored revision and time, or the cause of the refusal.
+                        description: The restored revision and time, or the cause
+                          of the refusal.
                         maxLength: 1024
                         type: string
                       result:
-                        description: After `Refused` or `Canceled`, the cluster has its old data.
+                        description: After `Refused` or `Canceled`, the cluster has
+                          its old data.
                         enum:
                         - Succeeded
                         - Refused
@@ -8305,7 +10125,8 @@ spec:
                     type: object
                 type: object
               kvorumVersion:
-                description: Oldest Kvorum release among the members. Rollback is limited by `featureLevel`, not by this field.
+                description: Oldest Kvorum release among the members. Rollback is
+                  limited by `featureLevel`, not by this field.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -8315,7 +10136,8 @@ spec:
                 nullable: true
                 type: string
               manualAction:
-                description: What you must do before the operator can continue. Absent if the operator is not waiting for you.
+                description: What you must do before the operator can continue. Absent
+                  if the operator is not waiting for you.
                 maxLength: 1024
                 nullable: true
                 type: string
@@ -8330,7 +10152,9 @@ spec:
                       nullable: true
                       type: string
                     health:
-                      description: '`Healthy`: serving and in contact with a quorum. `Unhealthy`: reports that it cannot serve, or is known to be down. `Unknown`: not responding.'
+                      description: '`Healthy`: serving and in contact with a quorum.
+                        `Unhealthy`: reports that it cannot serve, or is known to
+                        be down. `Unknown`: not responding.'
                       enum:
                       - Healthy
                       - Unhealthy
@@ -8356,14 +10180,16 @@ spec:
                       nullable: true
                       type: string
                     role:
-                      description: Raft role. `Unlisted` means the member has not been added yet or was removed.
+                      description: Raft role. `Unlisted` means the member has not
+                        been added yet or was removed.
                       enum:
                       - Voter
                       - Learner
                       - Unlisted
                       type: string
                     state:
-                      description: Lifecycle state. `InStep` means in sync with the leader.
+                      description: Lifecycle state. `InStep` means in sync with the
+                        leader.
                       enum:
                       - InStep
                       - CatchingUp
@@ -8372,12 +10198,15 @@ spec:
                       - Stopped
                       type: string
                     unhealthySince:
-                      description: When the member stopped serving. Absent while it is healthy or the cluster is hibernated.
+                      description: When the member stopped serving. Absent while it
+                        is healthy or the cluster is hibernated.
                       format: date-time
                       nullable: true
                       type: string
                     unreachableSince:
-                      description: When the leader lost contact with the member. Absent if there is no leader, or if the member is waiting for a node or crash-looping with settings that no healthy member uses.
+                      description: When the leader lost contact with the member. Absent
+                        if there is no leader, or if the member is waiting for a node
+                        or crash-looping with settings that no healthy member uses.
                       format: date-time
                       nullable: true
                       type: string
@@ -8407,17 +10236,20 @@ spec:
                     nullable: true
                     type: string
                   history:
-                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    description: ID of the history that was restored. Absent for a
+                      snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
                     maxLength: 1024
                     nullable: true
                     type: string
                   lagRevisions:
-                    description: Number of source revisions that are not imported yet. Absent while it is unknown.
+                    description: Number of source revisions that are not imported
+                      yet. Absent while it is unknown.
                     format: int64
                     nullable: true
                     type: integer
                   lastFailure:
-                    description: Why the last attempt failed. Cleared on success and when the source changes.
+                    description: Why the last attempt failed. Cleared on success and
+                      when the source changes.
                     nullable: true
                     properties:
                       message:
@@ -8433,7 +10265,8 @@ spec:
                     - reason
                     type: object
                   lastPromotion:
-                    description: The most recent request for a promotion or another step.
+                    description: The most recent request for a promotion or another
+                      step.
                     nullable: true
                     properties:
                       action:
@@ -8451,7 +10284,8 @@ spec:
                         maxLength: 1024
                         type: string
                       result:
-                        description: After `Refused` or `Interrupted`, the operator does nothing until you make a new request.
+                        description: After `Refused` or `Interrupted`, the operator
+                          does nothing until you make a new request.
                         enum:
                         - Running
                         - Succeeded
@@ -8468,7 +10302,8 @@ spec:
                     - token
                     type: object
                   phase:
-                    description: Current stage. `Failed` is retried. Only a migration uses `Following` and `Promoting`.
+                    description: Current stage. `Failed` is retried. Only a migration
+                      uses `Following` and `Promoting`.
                     enum:
                     - Pending
                     - Loading
@@ -8478,12 +10313,14 @@ spec:
                     - Completed
                     type: string
                   progressTime:
-                    description: When the revisions and the lag last changed. They are updated at most every 5 seconds.
+                    description: When the revisions and the lag last changed. They
+                      are updated at most every 5 seconds.
                     format: date-time
                     nullable: true
                     type: string
                   promotionToken:
-                    description: Single-use value for `spec.bootstrap.migrate.promotionToken`. Set once the cluster follows the source.
+                    description: Single-use value for `spec.bootstrap.migrate.promotionToken`.
+                      Set once the cluster follows the source.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -8491,8 +10328,8 @@ spec:
                     default: 0
                     description: Number of consecutive retries with the current source.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   revision:
                     description: Last imported revision, before any bump.
@@ -8500,19 +10337,22 @@ spec:
                     nullable: true
                     type: integer
                   source:
-                    description: Source of the latest attempt. Absent if the volumes already held the data.
+                    description: Source of the latest attempt. Absent if the volumes
+                      already held the data.
                     maxLength: 1024
                     nullable: true
                     type: string
                   sourceEndpoints:
-                    description: Endpoints that the data comes from. Replacing all of them in the spec restarts the migration.
+                    description: Endpoints that the data comes from. Replacing all
+                      of them in the spec restarts the migration.
                     items:
                       maxLength: 300
                       type: string
                     maxItems: 16
                     type: array
                   sourceRevision:
-                    description: Latest revision of the source. Absent while it is unknown.
+                    description: Latest revision of the source. Absent while it is
+                      unknown.
                     format: int64
                     nullable: true
                     type: integer
@@ -8522,32 +10362,41 @@ spec:
                     nullable: true
                     type: string
                   switch:
-                    description: Forwarding, the fence and the way back. Absent until one of them, or `standby`, is used.
+                    description: Forwarding, the fence and the way back. Absent until
+                      one of them, or `standby`, is used.
                     nullable: true
                     properties:
                       authChanged:
-                        description: Whether users or roles have changed since the promotion. The source does not get these changes.
+                        description: Whether users or roles have changed since the
+                          promotion. The source does not get these changes.
                         type: boolean
                       failedOver:
-                        description: Whether this cluster was promoted without its source, and may lack acknowledged writes.
+                        description: Whether this cluster was promoted without its
+                          source, and may lack acknowledged writes.
                         type: boolean
                       fence:
-                        description: Member ID of the CORRUPT alarm that locks the source, or is about to. In hexadecimal.
+                        description: Member ID of the CORRUPT alarm that locks the
+                          source, or is about to. In hexadecimal.
                         maxLength: 16
                         nullable: true
                         type: string
                       message:
-                        description: Why the last attempt was aborted, or why the way back ended.
+                        description: Why the last attempt was aborted, or why the
+                          way back ended.
                         maxLength: 1024
                         nullable: true
                         type: string
                       mirrorLagRevisions:
-                        description: Number of revisions that the source lacks on the way back. Absent while it is unknown.
+                        description: Number of revisions that the source lacks on
+                          the way back. Absent while it is unknown.
                         format: int64
                         nullable: true
                         type: integer
                       mode:
-                        description: The source is the primary in `Idle` and `Forwarding`. This cluster is the primary in `Locked`, `Mirroring`, `Draining` and `Finished`. Writes wait briefly in `Fencing`, `Switching` and `Holding`.
+                        description: The source is the primary in `Idle` and `Forwarding`.
+                          This cluster is the primary in `Locked`, `Mirroring`, `Draining`
+                          and `Finished`. Writes wait briefly in `Fencing`, `Switching`
+                          and `Holding`.
                         enum:
                         - Idle
                         - Forwarding
@@ -8560,16 +10409,19 @@ spec:
                         - Finished
                         type: string
                       secondsWithoutDirectWrites:
-                        description: How long no client has written to the source directly. Absent while that is unknown.
+                        description: How long no client has written to the source
+                          directly. Absent while that is unknown.
                         format: int64
                         nullable: true
                         type: integer
                       sourceLocked:
                         default: false
-                        description: Whether this cluster is promoted and has seen the fence at the source.
+                        description: Whether this cluster is promoted and has seen
+                          the fence at the source.
                         type: boolean
                       syncedTime:
-                        description: This cluster has every write that the source acknowledged before this time.
+                        description: This cluster has every write that the source
+                          acknowledged before this time.
                         format: date-time
                         nullable: true
                         type: string
@@ -8577,7 +10429,8 @@ spec:
                     - mode
                     type: object
                   time:
-                    description: When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
+                    description: When the restored state was backed up or archived.
+                      Absent for a snapshot file and for a migration.
                     format: date-time
                     nullable: true
                     type: string
@@ -8586,14 +10439,16 @@ spec:
                 type: object
               nextOrdinal:
                 default: 0
-                description: Ordinal of the next new member. Member names are never reused.
+                description: Ordinal of the next new member. Member names are never
+                  reused.
                 format: int32
-                maximum: 2147483647.0
-                minimum: -2147483648.0
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               observedGeneration:
                 default: 0
-                description: Generation of the spec that this status describes; -1 before the first reconcile.
+                description: Generation of the spec that this status describes; -1
+                  before the first reconcile.
                 format: int64
                 type: integer
               operation:
@@ -8601,7 +10456,9 @@ spec:
                 nullable: true
                 properties:
                   kind:
-                    description: Type of operation. `Form` is bootstrap, `Roll` is a rolling update, `Restore` recreates a member's Pod, `Maintain` updates owned resources, and `Recover` is disaster recovery.
+                    description: Type of operation. `Form` is bootstrap, `Roll` is
+                      a rolling update, `Restore` recreates a member's Pod, `Maintain`
+                      updates owned resources, and `Recover` is disaster recovery.
                     enum:
                     - Form
                     - ScaleOut
@@ -8621,7 +10478,7 @@ spec:
                     nullable: true
                     type: string
                   reason:
-                    default: ''
+                    default: ""
                     description: Why the step is needed.
                     maxLength: 1024
                     type: string
@@ -8635,7 +10492,8 @@ spec:
                     maxLength: 1024
                     type: string
                   waitingOn:
-                    description: What the step is waiting for. Absent if it is not blocked.
+                    description: What the step is waiting for. Absent if it is not
+                      blocked.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -8676,7 +10534,8 @@ spec:
                 maxItems: 64
                 type: array
               phase:
-                description: Summary of the cluster state, for display. Use the conditions in automation.
+                description: Summary of the cluster state, for display. Use the conditions
+                  in automation.
                 enum:
                 - Pending
                 - Forming
@@ -8695,7 +10554,8 @@ spec:
                 nullable: true
                 type: string
               provisionedSize:
-                description: The last `spec.storage.size` that all bound PVCs reached. You can revert the size down to this value.
+                description: The last `spec.storage.size` that all bound PVCs reached.
+                  You can revert the size down to this value.
                 maxLength: 20
                 nullable: true
                 type: string
@@ -8718,7 +10578,8 @@ spec:
                       format: date-time
                       type: string
                     until:
-                      description: When the PVC will be deleted, unless `spec.storage.retention.quarantineMax` is exceeded first.
+                      description: When the PVC will be deleted, unless `spec.storage.retention.quarantineMax`
+                        is exceeded first.
                       format: date-time
                       type: string
                   required:
@@ -8733,12 +10594,14 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               readyMembers:
-                description: Healthy, in-sync voters out of the desired number, such as `2/3`.
+                description: Healthy, in-sync voters out of the desired number, such
+                  as `2/3`.
                 maxLength: 16
                 nullable: true
                 type: string
               rebalanceRetryTime:
-                description: When `spec.replacement.rebalance` next tries to move a member, after a new Pod found no node.
+                description: When `spec.replacement.rebalance` next tries to move
+                  a member, after a new Pod found no node.
                 format: date-time
                 nullable: true
                 type: string
@@ -8787,7 +10650,8 @@ spec:
                     maxItems: 16
                     type: array
                   lastPosition:
-                    description: Log position of the last recovery's source. Later recoveries never start from an earlier position.
+                    description: Log position of the last recovery's source. Later
+                      recoveries never start from an earlier position.
                     nullable: true
                     properties:
                       index:
@@ -8803,7 +10667,8 @@ spec:
                     - term
                     type: object
                   managedSince:
-                    description: Time since which all members accept membership changes only from the operator. Absent otherwise.
+                    description: Time since which all members accept membership changes
+                      only from the operator. Absent otherwise.
                     format: date-time
                     nullable: true
                     type: string
@@ -8812,7 +10677,8 @@ spec:
                     nullable: true
                     properties:
                       changing:
-                        description: Whether the operator started a membership change that it has not seen complete.
+                        description: Whether the operator started a membership change
+                          that it has not seen complete.
                         type: boolean
                       index:
                         description: Log index of the last membership change.
@@ -8828,11 +10694,13 @@ spec:
                               maxLength: 16
                               type: string
                             name:
-                              description: Name of the member. Empty if it never started and the operator did not create it.
+                              description: Name of the member. Empty if it never started
+                                and the operator did not create it.
                               maxLength: 253
                               type: string
                             volume:
-                              description: Identity of the backing volume. Used to detect a volume that was replaced by a copy.
+                              description: Identity of the backing volume. Used to
+                                detect a volume that was replaced by a copy.
                               maxLength: 253
                               nullable: true
                               type: string
@@ -8843,14 +10711,16 @@ spec:
                         maxItems: 64
                         type: array
                       managed:
-                        description: Whether only the operator could have changed the membership since this record was taken.
+                        description: Whether only the operator could have changed
+                          the membership since this record was taken.
                         type: boolean
                       nextOrdinal:
                         default: 0
-                        description: Next member ordinal at the time of this record. Used to detect a stale record.
+                        description: Next member ordinal at the time of this record.
+                          Used to detect a stale record.
                         format: int32
-                        maximum: 2147483647.0
-                        minimum: -2147483648.0
+                        maximum: 2147483647
+                        minimum: -2147483648
                         type: integer
                       unsynced:
                         description: Whether members may be running without fsync.
@@ -8865,11 +10735,13 @@ spec:
                               maxLength: 16
                               type: string
                             name:
-                              description: Name of the member. Empty if it never started and the operator did not create it.
+                              description: Name of the member. Empty if it never started
+                                and the operator did not create it.
                               maxLength: 253
                               type: string
                             volume:
-                              description: Identity of the backing volume. Used to detect a volume that was replaced by a copy.
+                              description: Identity of the backing volume. Used to
+                                detect a volume that was replaced by a copy.
                               maxLength: 253
                               nullable: true
                               type: string
@@ -8884,7 +10756,8 @@ spec:
                     - voters
                     type: object
                   plan:
-                    description: Current recovery plan. Removed when the cluster serves again.
+                    description: Current recovery plan. Removed when the cluster serves
+                      again.
                     nullable: true
                     properties:
                       absent:
@@ -8895,7 +10768,8 @@ spec:
                         maxItems: 64
                         type: array
                       backups:
-                        description: Comparison of the source with the cluster's backups. Absent if it has none.
+                        description: Comparison of the source with the cluster's backups.
+                          Absent if it has none.
                         nullable: true
                         properties:
                           backupRevision:
@@ -8908,7 +10782,9 @@ spec:
                             maxLength: 1024
                             type: string
                           newer:
-                            description: Which of the two loses less. `Unknown` if the survivor does not report its revision, or if the backups cannot be listed.
+                            description: Which of the two loses less. `Unknown` if
+                              the survivor does not report its revision, or if the
+                              backups cannot be listed.
                             enum:
                             - Survivor
                             - Backup
@@ -8924,7 +10800,8 @@ spec:
                         - newer
                         type: object
                       begun:
-                        description: When execution started. Until then, the plan can still be canceled.
+                        description: When execution started. Until then, the plan
+                          can still be canceled.
                         format: date-time
                         nullable: true
                         type: string
@@ -8933,14 +10810,16 @@ spec:
                         maxLength: 64
                         type: string
                       givenUp:
-                        description: Data on surviving volumes that the recovery discards. The PVCs are kept.
+                        description: Data on surviving volumes that the recovery discards.
+                          The PVCs are kept.
                         items:
                           maxLength: 1024
                           type: string
                         maxItems: 64
                         type: array
                       id:
-                        description: Plan ID. Set the annotation `kvorum.dev/confirm-recovery` to it to approve this exact plan.
+                        description: Plan ID. Set the annotation `kvorum.dev/confirm-recovery`
+                          to it to approve this exact plan.
                         maxLength: 40
                         type: string
                       source:
@@ -8948,12 +10827,14 @@ spec:
                         maxLength: 253
                         type: string
                       survivors:
-                        description: Members with surviving volumes, and their log positions.
+                        description: Members with surviving volumes, and their log
+                          positions.
                         items:
                           description: A surviving volume and its log position.
                           properties:
                             checksum:
-                              description: 'Result of the integrity check: `ok`, or a description of the corruption.'
+                              description: 'Result of the integrity check: `ok`, or
+                                a description of the corruption.'
                               maxLength: 1024
                               type: string
                             committed:
@@ -8999,11 +10880,13 @@ spec:
                         maxItems: 64
                         type: array
                       token:
-                        description: Single-use recovery token, valid only for the current state of the source's data directory.
+                        description: Single-use recovery token, valid only for the
+                          current state of the source's data directory.
                         maxLength: 253
                         type: string
                       verdict:
-                        description: '`Lossless`: all acknowledged writes survive. `LossPossible`: some may be lost.'
+                        description: '`Lossless`: all acknowledged writes survive.
+                          `LossPossible`: some may be lost.'
                         enum:
                         - Lossless
                         - LossPossible
@@ -9024,7 +10907,8 @@ spec:
                     - verdict
                     type: object
                   since:
-                    description: When quorum was lost. Absent while the cluster has quorum.
+                    description: When quorum was lost. Absent while the cluster has
+                      quorum.
                     format: date-time
                     nullable: true
                     type: string
@@ -9043,7 +10927,8 @@ spec:
                       maxLength: 1024
                       type: string
                     learner:
-                      description: Whether it was a learner. `spec.replacement.maxPerHour` counts learners separately.
+                      description: Whether it was a learner. `spec.replacement.maxPerHour`
+                        counts learners separately.
                       type: boolean
                     member:
                       description: Name of the member and its PVC.
@@ -9058,13 +10943,15 @@ spec:
                 type: array
               replicas:
                 default: 0
-                description: Current number of voting members, as reported by the scale subresource.
+                description: Current number of voting members, as reported by the
+                  scale subresource.
                 format: int32
-                maximum: 2147483647.0
-                minimum: -2147483648.0
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               restore:
-                description: Progress of `spec.bootstrap.restore`, or of the data transfer of a restore in place.
+                description: Progress of `spec.bootstrap.restore`, or of the data
+                  transfer of a restore in place.
                 nullable: true
                 properties:
                   completionTime:
@@ -9073,12 +10960,14 @@ spec:
                     nullable: true
                     type: string
                   history:
-                    description: ID of the history that was restored. Absent for a snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
+                    description: ID of the history that was restored. Absent for a
+                      snapshot file, for a migration, and if Kvorum 0.2 ran the restore.
                     maxLength: 1024
                     nullable: true
                     type: string
                   lastFailure:
-                    description: Why the last attempt failed. Cleared on success and when the source changes.
+                    description: Why the last attempt failed. Cleared on success and
+                      when the source changes.
                     nullable: true
                     properties:
                       message:
@@ -9094,7 +10983,8 @@ spec:
                     - reason
                     type: object
                   phase:
-                    description: Current stage. `Failed` is retried. Only a migration uses `Following` and `Promoting`.
+                    description: Current stage. `Failed` is retried. Only a migration
+                      uses `Following` and `Promoting`.
                     enum:
                     - Pending
                     - Loading
@@ -9107,8 +10997,8 @@ spec:
                     default: 0
                     description: Number of consecutive retries with the current source.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   revision:
                     description: Last imported revision, before any bump.
@@ -9116,7 +11006,8 @@ spec:
                     nullable: true
                     type: integer
                   source:
-                    description: Source of the latest attempt. Absent if the volumes already held the data.
+                    description: Source of the latest attempt. Absent if the volumes
+                      already held the data.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -9126,7 +11017,8 @@ spec:
                     nullable: true
                     type: string
                   time:
-                    description: When the restored state was backed up or archived. Absent for a snapshot file and for a migration.
+                    description: When the restored state was backed up or archived.
+                      Absent for a snapshot file and for a migration.
                     format: date-time
                     nullable: true
                     type: string
@@ -9134,7 +11026,8 @@ spec:
                 - phase
                 type: object
               revisionFloor:
-                description: Highest revision seen, rounded down to a multiple of 100 million. A restore in place continues above it.
+                description: Highest revision seen, rounded down to a multiple of
+                  100 million. A restore in place continues above it.
                 format: int64
                 nullable: true
                 type: integer
@@ -9144,7 +11037,9 @@ spec:
                 nullable: true
                 type: string
               storage:
-                description: Data size and space quota of the fullest member. Updated when the size has changed by 1% of the quota; the metrics have exact values.
+                description: Data size and space quota of the fullest member. Updated
+                  when the size has changed by 1% of the quota; the metrics have exact
+                  values.
                 nullable: true
                 properties:
                   quotaBytes:
@@ -9158,8 +11053,8 @@ spec:
                   usedPercent:
                     description: Percentage of the quota in use, rounded down.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                 required:
                 - quotaBytes
@@ -9167,24 +11062,26 @@ spec:
                 - usedPercent
                 type: object
               timing:
-                description: Raft timing chosen in `Auto` mode. Absent while the values in the spec apply.
+                description: Raft timing chosen in `Auto` mode. Absent while the values
+                  in the spec apply.
                 nullable: true
                 properties:
                   decidedAt:
-                    description: When the values were chosen. They apply for at least a day.
+                    description: When the values were chosen. They apply for at least
+                      a day.
                     format: date-time
                     type: string
                   electionTimeoutMs:
                     description: Election timeout, in milliseconds.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                   heartbeatIntervalMs:
                     description: Heartbeat interval, in milliseconds.
                     format: int32
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                 required:
                 - decidedAt
@@ -9192,7 +11089,8 @@ spec:
                 - heartbeatIntervalMs
                 type: object
               tls:
-                description: The client Secret and the certificates in use. Absent without TLS.
+                description: The client Secret and the certificates in use. Absent
+                  without TLS.
                 nullable: true
                 properties:
                   certificates:
@@ -9220,23 +11118,28 @@ spec:
                     maxItems: 8
                     type: array
                   clientSecretName:
-                    description: Secret with `ca.crt`, `tls.crt` and `tls.key` for applications to mount.
+                    description: Secret with `ca.crt`, `tls.crt` and `tls.key` for
+                      applications to mount.
                     maxLength: 253
                     nullable: true
                     type: string
                   gatewaySecretName:
-                    description: Like `clientSecretName`, with a certificate that has no common name. Clients of the JSON gateway need it while authentication is enabled.
+                    description: Like `clientSecretName`, with a certificate that
+                      has no common name. Clients of the JSON gateway need it while
+                      authentication is enabled.
                     maxLength: 253
                     nullable: true
                     type: string
                 type: object
               version:
-                description: etcd API version that the members report. Absent while they differ.
+                description: etcd API version that the members report. Absent while
+                  they differ.
                 maxLength: 64
                 nullable: true
                 type: string
               waiting:
-                description: True if `status.operation.step` is a wait rather than an action. Absent otherwise.
+                description: True if `status.operation.step` is a wait rather than
+                  an action. Absent otherwise.
                 type: boolean
             type: object
             x-kubernetes-map-type: atomic
@@ -9245,36 +11148,78 @@ spec:
         title: KvorumCluster
         type: object
         x-kubernetes-validations:
-        - message: 'spec.featureLevel is 0: a restore or migration needs level 1; remove the field'
+        - message: 'spec.featureLevel is 0: a restore or migration needs level 1;
+            remove the field'
           reason: FieldValueInvalid
-          rule: '!has(self.spec.featureLevel) || self.spec.featureLevel > 0 || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migrate))'
-        - message: 'spec.featureLevel is below 2: spec.bootstrap.migrate.forward, fence and standby need level 2; remove the field'
+          rule: '!has(self.spec.featureLevel) || self.spec.featureLevel > 0 || !(has(self.spec.bootstrap.restore)
+            || has(self.spec.bootstrap.migrate))'
+        - message: 'spec.featureLevel is below 2: spec.bootstrap.migrate.forward,
+            fence and standby need level 2; remove the field'
           reason: FieldValueInvalid
-          rule: '!has(self.spec.featureLevel) || self.spec.featureLevel > 1 || !has(self.spec.bootstrap.migrate) || !(has(self.spec.bootstrap.migrate.forward) && self.spec.bootstrap.migrate.forward || has(self.spec.bootstrap.migrate.fence) && self.spec.bootstrap.migrate.fence || has(self.spec.bootstrap.migrate.standby) && self.spec.bootstrap.migrate.standby)'
-        - messageExpression: '''spec.auth.users lists the Certificate user %s: set spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user, user.authentication != ''Password'')[0].name])'
+          rule: '!has(self.spec.featureLevel) || self.spec.featureLevel > 1 || !has(self.spec.bootstrap.migrate)
+            || !(has(self.spec.bootstrap.migrate.forward) && self.spec.bootstrap.migrate.forward
+            || has(self.spec.bootstrap.migrate.fence) && self.spec.bootstrap.migrate.fence
+            || has(self.spec.bootstrap.migrate.standby) && self.spec.bootstrap.migrate.standby)'
+        - messageExpression: '''spec.auth.users lists the Certificate user %s: set
+            spec.tls, with requireClientCertificate true''.format([self.spec.auth.users.filter(user,
+            user.authentication != ''Password'')[0].name])'
           reason: FieldValueInvalid
-          rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls) && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user, user.authentication == ''Password'')'
-        - messageExpression: '''metadata.name is %s, %d characters: must be at most 40 because Pod and Service names derive from it''.format([self.metadata.name, self.metadata.name.size()])'
+          rule: '!has(self.spec.auth) || !has(self.spec.auth.users) || has(self.spec.tls)
+            && self.spec.tls.requireClientCertificate || self.spec.auth.users.all(user,
+            user.authentication == ''Password'')'
+        - messageExpression: '''metadata.name is %s, %d characters: must be at most
+            40 because Pod and Service names derive from it''.format([self.metadata.name,
+            self.metadata.name.size()])'
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40
-        - messageExpression: '''metadata.name is '' + self.metadata.name + '': must be a DNS label (lowercase letters, digits and dashes, starting with a letter)'''
+        - messageExpression: '''metadata.name is '' + self.metadata.name + '': must
+            be a DNS label (lowercase letters, digits and dashes, starting with a
+            letter)'''
           reason: FieldValueInvalid
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.storage.size
-          messageExpression: '''spec.storage.size is %s: volumes cannot shrink; use %s or more''.format([self.spec.storage.size, oldSelf.status.provisionedSize])'
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) || self.spec.storage.size == oldSelf.spec.storage.size || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize)) >= 0'
-        - messageExpression: '''spec.featureLevel is 0: spec.auth needs level 1; remove the field'''
+          messageExpression: '''spec.storage.size is %s: volumes cannot shrink; use
+            %s or more''.format([self.spec.storage.size, oldSelf.status.provisionedSize])'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.provisionedSize) || self.spec.storage.size
+            == oldSelf.spec.storage.size || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.provisionedSize))
+            >= 0'
+        - messageExpression: '''spec.featureLevel is 0: spec.auth needs level 1; remove
+            the field'''
           optionalOldSelf: true
-          rule: oldSelf.hasValue() || !(has(self.spec.auth) && has(self.spec.featureLevel) && self.spec.featureLevel == 0)
-        - messageExpression: '''spec.featureLevel is 0: spec.auth needs level 1; remove the field'''
-          rule: '!(has(self.spec.auth) && has(self.spec.featureLevel) && self.spec.featureLevel == 0) || has(oldSelf.spec.auth) && has(oldSelf.spec.featureLevel) && oldSelf.spec.featureLevel == 0'
-        - messageExpression: '''spec.auth.users lists %s-client, the common name of the shared client certificate: every application could act as this user; use another name''.format([self.metadata.name])'
+          rule: oldSelf.hasValue() || !(has(self.spec.auth) && has(self.spec.featureLevel)
+            && self.spec.featureLevel == 0)
+        - messageExpression: '''spec.featureLevel is 0: spec.auth needs level 1; remove
+            the field'''
+          rule: '!(has(self.spec.auth) && has(self.spec.featureLevel) && self.spec.featureLevel
+            == 0) || has(oldSelf.spec.auth) && has(oldSelf.spec.featureLevel) && oldSelf.spec.featureLevel
+            == 0'
+        - messageExpression: '''spec.auth.users lists %s-client, the common name of
+            the shared client certificate: every application could act as this user;
+            use another name''.format([self.metadata.name])'
           optionalOldSelf: true
-          rule: oldSelf.hasValue() || !(has(self.spec.auth) && has(self.spec.auth.users) && has(self.spec.tls) && !has(self.spec.tls.secrets) && (self.metadata.name + '-client') in self.spec.auth.users.map(user, user.name))
-        - messageExpression: '''spec.auth.users lists %s-client, the common name of the shared client certificate: every application could act as this user; use another name''.format([self.metadata.name])'
-          rule: '!(has(self.spec.auth) && has(self.spec.auth.users) && has(self.spec.tls) && !has(self.spec.tls.secrets) && (self.metadata.name + ''-client'') in self.spec.auth.users.map(user, user.name)) || has(oldSelf.spec.auth) && has(oldSelf.spec.auth.users) && has(oldSelf.spec.tls) && !has(oldSelf.spec.tls.secrets) && (self.metadata.name + ''-client'') in oldSelf.spec.auth.users.map(user, user.name)'
-        - messageExpression: '''spec.service.aliases has the name %s: the cluster already has this Service; choose another name''.format([self.spec.service.aliases.filter(item, item.name.endsWith(''-client'') && item.name.substring(0, item.name.size() - 7) == self.metadata.name || item.name.endsWith(''-members'') && item.name.substring(0, item.name.size() - 8) == self.metadata.name || item.name.endsWith(''-discovery'') && item.name.substring(0, item.name.size() - 10) == self.metadata.name)[0].name])'
-          rule: '!has(self.spec.service) || !has(self.spec.service.aliases) || !self.spec.service.aliases.exists(item, item.name.endsWith(''-client'') && item.name.substring(0, item.name.size() - 7) == self.metadata.name || item.name.endsWith(''-members'') && item.name.substring(0, item.name.size() - 8) == self.metadata.name || item.name.endsWith(''-discovery'') && item.name.substring(0, item.name.size() - 10) == self.metadata.name)'
+          rule: oldSelf.hasValue() || !(has(self.spec.auth) && has(self.spec.auth.users)
+            && has(self.spec.tls) && !has(self.spec.tls.secrets) && (self.metadata.name
+            + '-client') in self.spec.auth.users.map(user, user.name))
+        - messageExpression: '''spec.auth.users lists %s-client, the common name of
+            the shared client certificate: every application could act as this user;
+            use another name''.format([self.metadata.name])'
+          rule: '!(has(self.spec.auth) && has(self.spec.auth.users) && has(self.spec.tls)
+            && !has(self.spec.tls.secrets) && (self.metadata.name + ''-client'') in
+            self.spec.auth.users.map(user, user.name)) || has(oldSelf.spec.auth) &&
+            has(oldSelf.spec.auth.users) && has(oldSelf.spec.tls) && !has(oldSelf.spec.tls.secrets)
+            && (self.metadata.name + ''-client'') in oldSelf.spec.auth.users.map(user,
+            user.name)'
+        - messageExpression: '''spec.service.aliases has the name %s: the cluster
+            already has this Service; choose another name''.format([self.spec.service.aliases.filter(item,
+            item.name.endsWith(''-client'') && item.name.substring(0, item.name.size()
+            - 7) == self.metadata.name || item.name.endsWith(''-members'') && item.name.substring(0,
+            item.name.size() - 8) == self.metadata.name || item.name.endsWith(''-discovery'')
+            && item.name.substring(0, item.name.size() - 10) == self.metadata.name)[0].name])'
+          rule: '!has(self.spec.service) || !has(self.spec.service.aliases) || !self.spec.service.aliases.exists(item,
+            item.name.endsWith(''-client'') && item.name.substring(0, item.name.size()
+            - 7) == self.metadata.name || item.name.endsWith(''-members'') && item.name.substring(0,
+            item.name.size() - 8) == self.metadata.name || item.name.endsWith(''-discovery'')
+            && item.name.substring(0, item.name.size() - 10) == self.metadata.name)'
     served: true
     storage: true
     subresources:
@@ -9285,6 +11230,7 @@ spec:
       status: {}
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9294,7 +11240,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 rules:
   - apiGroups: [kvorum.dev]
     resources: [kvorumclusters]
@@ -9326,6 +11272,12 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [get, list, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
@@ -9337,6 +11289,7 @@ rules:
     verbs: [create, patch]
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9346,7 +11299,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -9362,6 +11315,7 @@ rules:
     verbs: [get]
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9371,7 +11325,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -9388,6 +11342,7 @@ rules:
     verbs: [get, list, watch]
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9397,7 +11352,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -9406,6 +11361,7 @@ rules:
     verbs: [create, update, patch, delete, deletecollection]
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -9415,7 +11371,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -9426,6 +11382,7 @@ subjects:
     namespace: "kvorum-system"
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -9435,7 +11392,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -9446,6 +11403,7 @@ subjects:
     namespace: "kvorum-system"
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 # Leader election in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -9457,13 +11415,14 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, patch]
 
 ---
+# Source: kvorum-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
@@ -9474,7 +11433,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -9485,6 +11444,7 @@ subjects:
     namespace: "kvorum-system"
 
 ---
+# Source: kvorum-operator/templates/service.yaml
 apiVersion: v1
 kind: Service
 metadata:
@@ -9495,7 +11455,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   selector:
     app.kubernetes.io/name: kvorum-operator
@@ -9506,6 +11466,7 @@ spec:
       targetPort: metrics
 
 ---
+# Source: kvorum-operator/templates/deployment.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -9516,7 +11477,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   replicas: 1
   selector:
@@ -9530,7 +11491,7 @@ spec:
         app.kubernetes.io/instance: kvorum-operator
         app.kubernetes.io/name: kvorum-operator
         app.kubernetes.io/part-of: kvorum
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         # The NetworkPolicies of clusters admit this label.
         kvorum.dev/operator: "true"
     spec:
@@ -9545,13 +11506,13 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: kvorum-operator:0.3.0
+          image: kvorum-operator:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - run
           env:
             - name: KVORUM_SERVER_IMAGE
-              value: kvorum:0.3.0
+              value: kvorum:0.4.0
             - name: KVORUM_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: KVORUM_WATCH_NAMESPACES
@@ -9600,15 +11561,7 @@ spec:
             readOnlyRootFilesystem: true
 
 ---
-# Generated by `kvorum-operator crds`; do not edit.
-
----
-# Generated by `kvorum-operator crds`; do not edit.
-
----
-# Generated by `kvorum-operator crds`; do not edit.
-
----
+# Source: kvorum-operator/templates/admission.yaml
 # Rejects deletion of a cluster or a schedule with spec.deletionProtection, including through namespace deletion.
 # Deleting the CRD bypasses this policy.
 apiVersion: admissionregistration.k8s.io/v1
@@ -9620,7 +11573,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9636,6 +11589,7 @@ spec:
       reason: Forbidden
 
 ---
+# Source: kvorum-operator/templates/admission.yaml
 # A schedule without spec.deletionProtection inherits it from its cluster. Otherwise a refused `helm uninstall` would
 # leave the cluster running without backups.
 apiVersion: admissionregistration.k8s.io/v1
@@ -9647,7 +11601,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   paramKind:
@@ -9670,6 +11624,7 @@ spec:
       reason: Forbidden
 
 ---
+# Source: kvorum-operator/templates/admission.yaml
 # Warns about an even cluster size without rejecting it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -9680,7 +11635,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9695,6 +11650,7 @@ spec:
       message: "spec.replicas is even: an even size adds no fault tolerance; use an odd number"
 
 ---
+# Source: kvorum-operator/templates/crds.yaml
 # On install, Helm 4 overwrites existing CRDs with those of the chart kvorum-etcd. Older CRDs would remove fields
 # from every other cluster, so this policy rejects them. The operator chart and kubectl can still roll back.
 apiVersion: admissionregistration.k8s.io/v1
@@ -9714,6 +11670,7 @@ spec:
     - name: by-helm
       expression: "request.options.?fieldManager.orValue('').startsWith('helm')"
     - name: outside-a-release
+      expression: "!object.metadata.?annotations[?'meta.helm.sh/release-name'].hasValue()"
   variables:
     - name: versions
       expression: "[oldObject, object].map(crd, crd.metadata.?labels[?'app.kubernetes.io/version'].orValue('0.0'))"
@@ -9724,6 +11681,7 @@ spec:
       messageExpression: "'the installed CRDs are from Kvorum ' + variables.versions[0] + ', and this chart has those of ' + variables.versions[1] + ': add --skip-crds'"
 
 ---
+# Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -9733,12 +11691,13 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: kvorum-operator-deletion-protection
   validationActions: [Deny]
 
 ---
+# Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -9748,7 +11707,7 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: kvorum-operator-schedule-protection
   validationActions: [Deny]
@@ -9758,6 +11717,7 @@ spec:
     parameterNotFoundAction: Allow
 
 ---
+# Source: kvorum-operator/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -9767,12 +11727,13 @@ metadata:
     app.kubernetes.io/instance: kvorum-operator
     app.kubernetes.io/name: kvorum-operator
     app.kubernetes.io/part-of: kvorum
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: kvorum-operator-even-size
   validationActions: [Warn]
 
 ---
+# Source: kvorum-operator/templates/crds.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:

@@ -34,7 +34,7 @@ copy_crds() {
   cp "$root/crds"/*.yaml "$chart/files/crds/"
 }
 
-# Strips the Helm labels, because Helm does not manage these objects.
+# Helm does not manage these objects, so they get none of its labels and annotations.
 render() {
   cat <<'END'
 # The Kvorum operator, its RBAC rules and the CRDs. Rendered by manifests/render.sh; do not edit.
@@ -47,8 +47,7 @@ metadata:
   labels:
     pod-security.kubernetes.io/enforce: restricted
 END
-  helm template kvorum-operator "$chart" --namespace kvorum-system --set crds.keep=false |
-    sed -e '/helm.sh\//d' -e '/app.kubernetes.io\/managed-by: Helm/d' -e '/^# Source: /d'
+  helm template kvorum-operator "$chart" --namespace kvorum-system --set crds.keep=false,helmLabels=false
 }
 
 fail() {

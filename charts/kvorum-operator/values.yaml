@@ -111,6 +111,8 @@ securityContext: {}
 nameOverride: ""
 fullnameOverride: ""
 namespaceOverride: ""
+# Set the labels helm.sh/chart and app.kubernetes.io/managed-by. Turn this off if Helm only renders the objects.
+helmLabels: true
 commonLabels: {}
 podLabels: {}
 podAnnotations: {}

@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::source::root;
@@ -32,22 +35,27 @@ fn each_crd_fits_in_the_last_applied_annotation() {
     }
 }
 
-/// The rest of install.yaml needs helm and is compared by `manifests/render.sh --check` (make test-kube).
+#[test]
+fn install_yaml_matches_the_chart() {
+    let output = Command::new(root().join("manifests/render.sh")).arg("--check").output().expect("it starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// The chart parses each CRD to remove Helm's annotation, which must change nothing else.
 #[test]
 fn install_yaml_holds_the_crds() {
-    let documents = |text: &str| -> Vec<serde_yaml::Value> {
-        serde_yaml::Deserializer::from_str(text)
-            .map(|document| serde::Deserialize::deserialize(document).expect("it is YAML"))
-            .collect()
-    };
-    let read = |path: &str| documents(&fs::read_to_string(root().join(path)).expect("it is there"));
-    let is_crd = |document: &&serde_yaml::Value| document["kind"] == "CustomResourceDefinition";
-    let install = read("manifests/install.yaml");
-    let installed: Vec<_> = install.iter().filter(is_crd).map(|crd| &crd["spec"]).collect();
-    let mut crds = documents(&kvorum::api::crds_yaml().expect("the CRDs serialize"));
-    crds.sort_by_key(|crd| crd["metadata"]["name"].as_str().map(str::to_owned));
-    let expected: Vec<_> = crds.iter().filter(is_crd).map(|crd| &crd["spec"]).collect();
-    assert!(installed == expected, "manifests/install.yaml is stale: run manifests/render.sh");
+    let text = fs::read_to_string(root().join("manifests/install.yaml")).expect("the file exists");
+    let documents = serde_yaml::Deserializer::from_str(&text);
+    let objects = documents.map(|document| Value::deserialize(document).expect("the document is YAML"));
+    let crds = objects.filter(|object| object["kind"] == "CustomResourceDefinition");
+    let installed: Vec<CustomResourceDefinition> =
+        crds.map(|crd| serde_json::from_value(crd).expect("the CRD is valid")).collect();
+    assert_eq!(installed.len(), kvorum::api::crds().len());
+    for crd in kvorum::api::crds() {
+        let yaml = kvorum::api::crd_yaml(&crd).expect("the CRD serializes");
+        let expected: CustomResourceDefinition = serde_yaml::from_str(&yaml).expect("the CRD is valid");
+        assert!(installed.iter().any(|found| found.spec == expected.spec), "{:?} differs", crd.metadata.name);
+    }
 }
 
 /// What the chart of a cluster does not know, its users cannot set.

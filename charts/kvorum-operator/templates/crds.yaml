@@ -3,7 +3,10 @@
 ---
 {{- $crd := $.Files.Get $path }}
 {{- if not $.Values.crds.keep }}
-{{- $crd = replace "\n  annotations:\n    helm.sh/resource-policy: keep\n" "\n" $crd }}
+{{- $object := fromYaml $crd }}
+{{- $_ := unset $object.metadata.annotations "helm.sh/resource-policy" }}
+{{- if not $object.metadata.annotations }}{{ $_ = unset $object.metadata "annotations" }}{{ end }}
+{{- $crd = toYaml $object }}
 {{- end }}
 {{ $crd | trim }}
 {{- end }}
