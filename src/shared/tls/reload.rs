@@ -3,7 +3,8 @@
 //! Changes are detected by content. Timestamps are too coarse, and Kubernetes swaps a symlink to update a Secret.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -43,11 +44,29 @@ pub(crate) struct Contents {
     pub(crate) bytes: Vec<u8>,
 }
 
+/// Opens a file or a pipe. A file is read by position, because on macOS all readers of `/dev/fd/N` share one offset.
+fn open(path: &Path) -> io::Result<Box<dyn Read>> {
+    let file = File::open(path)?;
+    Ok(if file.metadata()?.is_file() { Box::new(Positioned { file, offset: 0 }) } else { Box::new(file) })
+}
+
+struct Positioned {
+    file: File,
+    offset: u64,
+}
+
+impl Read for Positioned {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read_at(buffer, self.offset)?;
+        self.offset += count as u64;
+        Ok(count)
+    }
+}
+
 impl Contents {
     fn read(path: &Path) -> Result<Contents, Error> {
         let mut contents = Contents { path: path.to_owned(), bytes: Vec::with_capacity(8 << 10) };
-        match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents.bytes))
-        {
+        match open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut contents.bytes)) {
             Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(contents),
             Ok(_) => Err(contents.error(format!("is larger than {} MiB", FILE_BYTES_MAX >> 20))),
             Err(error) => Err(contents.error(format!("cannot be read: {error}"))),

@@ -89,7 +89,9 @@ impl SnapshotFile {
 
     /// Returns a path that is valid until `self` is dropped.
     pub(crate) fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+        // On macOS, opening it duplicates the descriptor. That is safe because snapshots are read by position.
+        let directory = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
+        format!("{directory}/{}", self.0.as_raw_fd()).into()
     }
 
     /// Checks every record as a restore does, and looks up the records at `expected`.

@@ -71,6 +71,8 @@ fn tune(socket: &Socket, timing: &Timing) -> io::Result<()> {
     let Socket::Tcp(stream) = socket else { return Ok(()) };
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
+    // Only Linux has this option. Other systems build this crate for the offline tools of kvorumctl.
+    #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(timing.link_timeout()))?;
     let keepalive = TcpKeepalive::new().with_time(timing.link_timeout()).with_interval(timing.link_timeout());
     socket.set_tcp_keepalive(&keepalive)

@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicU64;
 
 use prometheus::core::Collector;
-use prometheus::process_collector::ProcessCollector;
 use prometheus::{
     GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, exponential_buckets,
@@ -75,10 +74,13 @@ impl<'a> Build<'a> {
         self.add(HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets), labels))
     }
 
-    /// CPU, memory, files and start of the process, under the names that every exporter uses.
+    /// CPU, memory, files and start of the process, under the names that every exporter uses. The collector reads
+    /// `/proc`, so it exists only on Linux.
     pub(super) fn process(&self) {
-        let process = ProcessCollector::for_self();
-        self.registry.register(Box::new(process)).expect("no two metrics share a name");
+        #[cfg(target_os = "linux")]
+        self.registry
+            .register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))
+            .expect("no two metrics share a name");
     }
 
     pub(super) fn logs(&self) {

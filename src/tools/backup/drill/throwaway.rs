@@ -47,6 +47,11 @@ pub(super) struct Throwaway {
 
 impl Throwaway {
     pub(super) fn start(program: &Path, scratch: &Path) -> Result<Self> {
+        if !cfg!(target_os = "linux") {
+            return Err(Reason::DrillMemberFailed.error(
+                "a drill starts the kvorum server, which runs only on Linux; run the drill on a Linux host",
+            ));
+        }
         let token = hex(&rand::random::<[u8; 32]>());
         let prepare = || {
             let mut builder = tempfile::Builder::new();
