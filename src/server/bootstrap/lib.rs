@@ -32,6 +32,7 @@ mod routes;
 mod local_member;
 mod service_url;
 mod srv;
+mod stopped;
 
 use std::io;
 use std::sync::Arc;
@@ -57,6 +58,8 @@ pub use report::Standing;
 #[doc(hidden)]
 pub use restore::{RestoreError, RestoreOptions, RestoredMember, restore};
 use start_action::{StartAction, choose_action};
+#[doc(hidden)]
+pub use stopped::StoppedMember;
 
 use kvorum_client::{MemberState, Names, ServerState};
 use kvorum_core::feature::MemberLevels;

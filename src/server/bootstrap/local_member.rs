@@ -340,7 +340,7 @@ impl LocalMember {
     }
 
     /// Returns why the files are unusable, if some are missing or belong to another member.
-    fn mismatch(&self) -> Option<String> {
+    pub(super) fn mismatch(&self) -> Option<String> {
         let owner = match self.owner() {
             Ok(owner) => owner,
             Err(error) => return Some(error.to_string()),

@@ -58,6 +58,8 @@ pub use self::recovery::format::find_newer_format;
 pub use self::recovery::position::inspect;
 #[doc(hidden)]
 pub use self::recovery::restore::{create_imported_log, has_changed_since_import, write_imported_checkpoint};
+#[doc(hidden)]
+pub use self::recovery::stopped::StoppedLog;
 pub use self::resources::capacity::Resources;
 pub use self::start::options::Start;
 pub use self::start::start;

@@ -27,6 +27,8 @@ pub use kvorum_state::mvcc::{HashKv, StoredRecord};
 pub use schema::STORAGE_VERSION;
 pub use source::Source;
 pub use status::Status;
+#[doc(hidden)]
+pub use status::read as read_status;
 
 /// Receives the bytes processed so far and the total.
 pub type Progress<'a> = &'a (dyn Fn(u64, u64) + Sync);

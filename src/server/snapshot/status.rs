@@ -23,7 +23,8 @@ pub struct Status {
     pub version: String,
 }
 
-pub(crate) fn read(source: &dyn Source, progress: Progress<'_>) -> Result<Status, Error> {
+/// Checks the structure of a snapshot, but not its checksum.
+pub fn read(source: &dyn Source, progress: Progress<'_>) -> Result<Status, Error> {
     let mut database = Database::open(source, progress)?;
     let mut status = Status { total_size: database.size(), ..Status::default() };
     let mut keys = HashSet::new();

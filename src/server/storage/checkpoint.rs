@@ -75,7 +75,13 @@ impl Checkpoints {
     /// Opens the directory without creating it or removing temporary files.
     #[doc(hidden)]
     pub fn read_only(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), fs: Arc::new(Disk::default()), keep: 0 }
+        Self::existing_on(Arc::new(Disk::default()), folder)
+    }
+
+    /// Like [`Checkpoints::read_only`], on another file system.
+    #[doc(hidden)]
+    pub fn existing_on(fs: Arc<dyn Fs>, folder: &Path) -> Self {
+        Self { folder: folder.to_owned(), fs, keep: 0 }
     }
 
     /// The newest checkpoint in `folder`, checked whole; nothing in the folder changes.

@@ -32,6 +32,7 @@ pub mod fs;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
 pub mod fs_forgetful;
+mod read_only;
 #[doc(hidden)]
 pub mod segments;
 mod staging;
@@ -50,6 +51,8 @@ pub use document::{read_json, write_json_durably};
 pub use etcd_archive::EtcdArchive;
 #[doc(hidden)]
 pub use etcd_files::EtcdFiles;
+#[doc(hidden)]
+pub use read_only::{ReadLock, ReadOnly};
 #[doc(hidden)]
 pub use staging::Staging;
 pub use version::UnsupportedVersion;

@@ -8,5 +8,5 @@ pub(crate) mod force_new_cluster;
 pub(crate) mod format;
 pub(crate) mod position;
 pub(crate) mod restore;
-mod revision;
 pub(crate) mod salvage;
+pub(crate) mod stopped;

@@ -80,7 +80,7 @@ pub fn inspect(wal: &Path, snap: &Path) -> Position {
         Err(error) => problems.push(error.to_string()),
     }
     if problems.is_empty() {
-        let revision = super::revision::after_last_entry(wal, snap);
+        let revision = super::stopped::revision_after_last_entry(wal, snap);
         let revision =
             revision.inspect_err(|error| tracing::warn!(%error, "failed to compute the revision")).ok();
         return Position { checksum: CHECKSUM_OK.to_owned(), revision, ..stored.position() };

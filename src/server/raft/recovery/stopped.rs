@@ -1,0 +1,93 @@
+//! Rebuilds the state of a stopped member by applying its log to its newest checkpoint in memory. It writes nothing.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use kvorum_core::recovery::Position;
+use kvorum_core::types::{LogIndex, Term};
+use kvorum_state::apply::{Applier, Rejection};
+use kvorum_state::engine;
+use kvorum_storage::checkpoint::CheckpointFile;
+use kvorum_storage::wal::Look;
+use kvorum_storage::{Checkpoints, ReadOnly};
+
+use super::position::StoredLog;
+use super::salvage;
+use crate::codec;
+use crate::log::checkpoint;
+use crate::log::state_machine::members;
+use crate::types::Payload;
+
+const BATCH_ENTRIES: u64 = 1024;
+const BATCH_BYTES: usize = 8 << 20;
+
+/// The newest checkpoint of a stopped member and the log that continues it.
+pub struct StoppedLog {
+    checkpoints: Checkpoints,
+    checkpoint: Option<CheckpointFile>,
+    log: Look,
+}
+
+impl StoppedLog {
+    /// Fails if the checkpoint or the log is damaged, or if entries are missing between them.
+    pub fn open(wal: &Path, snap: &Path) -> io::Result<StoppedLog> {
+        let checkpoints = Checkpoints::existing_on(Arc::new(ReadOnly), snap);
+        let (checkpoint, log) = (checkpoints.latest()?, Look::on(&ReadOnly, wal)?);
+        if let Some(damage) = &log.damage {
+            return Err(codec::invalid_data(damage.to_string()));
+        }
+        let meta = checkpoint.as_ref().map(checkpoint::meta).transpose()?;
+        if salvage::has_gap(&log.recovered, meta.and_then(|meta| meta.last_log_id)) {
+            return Err(codec::invalid_data(salvage::NO_CHECKPOINT.to_owned()));
+        }
+        Ok(StoppedLog { checkpoints, checkpoint, log })
+    }
+
+    pub fn position(&self) -> io::Result<Position> {
+        let mut stored = StoredLog::after(self.checkpoint.as_ref().map(checkpoint::meta).transpose()?);
+        stored.load(&self.log)?;
+        Ok(stored.position())
+    }
+
+    /// Returns the state after the entry with the client index `last`, or that of a later checkpoint.
+    pub fn replay(&self, last: LogIndex) -> io::Result<Applier> {
+        let (mut applier, mut next) = match &self.checkpoint {
+            Some(file) => (engine::load_copy(&self.checkpoints, file)?, file.position.index + 1),
+            None => (Applier::new(), 0),
+        };
+        let (log, end) = (&self.log, last.0);
+        while next < end {
+            let entries = log.read(next..end.min(next + BATCH_ENTRIES), BATCH_BYTES)?;
+            let last =
+                entries.last().ok_or_else(|| codec::invalid_data(format!("entry {next} is missing")))?;
+            next = last.index + 1;
+            for entry in entries {
+                let (index, term) = (LogIndex(entry.index + 1), Term(entry.term));
+                match codec::payload(entry.payload)? {
+                    Payload::Blank => applier.apply_blank(index, term),
+                    Payload::Membership(membership) => {
+                        applier.apply_membership(index, term, members(&membership))
+                    }
+                    Payload::Normal(proposal) => {
+                        let applied =
+                            applier.apply(index, term, codec::decode_envelope(&proposal)?, &|| false);
+                        if matches!(applied.outcome, Err(Rejection::Storage)) {
+                            return Err(codec::invalid_data(format!(
+                                "cannot read a value for entry {index}"
+                            )));
+                        }
+                    }
+                }
+            }
+        }
+        Ok(applier)
+    }
+}
+
+/// Returns the revision that a recovery would reach. That includes uncommitted entries, because a recovery keeps them.
+pub(super) fn revision_after_last_entry(wal: &Path, snap: &Path) -> io::Result<i64> {
+    let stopped = StoppedLog::open(wal, snap)?;
+    let last = LogIndex(stopped.log.recovered.last.map_or(0, |last| last + 1));
+    Ok(stopped.replay(last)?.state().store().revision().0)
+}
