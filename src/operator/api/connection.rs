@@ -36,6 +36,11 @@ pub struct ConnectionSecret {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gateway: bool,
 
+    /// If this Secret exists in the cluster's namespace and the operator did not create it, takes the user's
+    /// password from it instead of generating one, and leaves it unchanged. Changing it does not restart Pods.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub import_password: bool,
+
     /// The items to publish, and the key of each. Defaults to `endpoints`, `ca.crt`, `tls.crt`, `tls.key`,
     /// `username` and `password`, as far as they apply. Changing it does not restart Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -55,6 +55,7 @@ pub struct ServiceSettings {
 
 /// Another name for the client Service.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
 pub struct ServiceAlias {
     /// Name of the Service, in the cluster's namespace.
     #[schemars(length(min = 1, max = 63))]
@@ -64,6 +65,12 @@ pub struct ServiceAlias {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub port: Option<i32>,
+
+    /// Makes the Service headless, with a StatefulSet's DNS names: `PREFIX-0.NAME` and so on, one for each
+    /// replica. Each resolves to a current voter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 61))]
+    pub member_prefix: Option<String>,
 }
 
 /// How the client Service is exposed.

@@ -10,7 +10,7 @@ use kvorum_api::ConditionReason::{
 };
 use kvorum_api::{
     AuthMethod, AuthUser, ConditionStatus, ConnectionKeys, ConnectionSecret, ConnectionSecretStatus,
-    KvorumClusterSpec,
+    KvorumClusterSpec, PasswordSecretRef,
 };
 
 use crate::auth::{declared_users, user_secret_name};
@@ -80,6 +80,21 @@ pub fn target(observed: &Observed, entry: &ConnectionSecret) -> ConnectionSecret
     ConnectionSecretStatus { namespace, name: entry.name.clone() }
 }
 
+/// Returns where an entry with `importPassword` may already hold the password of `user`.
+#[doc(hidden)]
+pub fn import_source(observed: &Observed, user: &str) -> Option<PasswordSecretRef> {
+    let entries = observed.spec.connection_secrets.iter();
+    let mut importing = entries.filter(|entry| entry.import_password && entry.user.as_deref() == Some(user));
+    importing.find_map(|entry| {
+        check_target(observed, entry).ok()?;
+        Some(PasswordSecretRef { name: entry.name.clone(), key: password_key(entry)? })
+    })
+}
+
+fn password_key(entry: &ConnectionSecret) -> Option<String> {
+    entry.keys.as_ref().map_or_else(|| Some("password".to_owned()), |keys| keys.password.clone())
+}
+
 /// Returns the contents of an entry's Secret. `endpoints` are the cluster's client URLs.
 ///
 /// # Errors
@@ -121,6 +136,14 @@ fn check_target(observed: &Observed, entry: &ConnectionSecret) -> Result<(), Str
     let place = target(observed, entry);
     if place.namespace.is_none() && is_reserved(&observed.cluster.name, &entry.name) {
         return Err("the operator uses this name for one of its own Secrets; use another".to_owned());
+    }
+    if entry.import_password
+        && (place.namespace.is_some() || entry.user.is_none() || password_key(entry).is_none())
+    {
+        return Err(
+            "importPassword needs user, keys.password and the cluster's own namespace; correct or remove it"
+                .to_owned(),
+        );
     }
     match observed.spec.connection_secrets.iter().filter(|other| target(observed, other) == place).count() {
         0 | 1 => Ok(()),
@@ -263,6 +286,12 @@ mod tests {
             (json!({}), json!({"name": "twice"}), "more than once"),
             (json!({}), json!({"name": "s", "user": "typo"}), "user is \"typo\""),
             (json!({}), json!({"name": "s", "user": "api", "gateway": true}), "use a password"),
+            (json!({}), json!({"name": "s", "importPassword": true}), "importPassword needs user"),
+            (
+                json!({}),
+                json!({"name": "s", "user": "app", "namespace": "other", "importPassword": true}),
+                "own namespace",
+            ),
             (json!({}), keys(json!({})), "keys is empty"),
             (json!({}), keys(json!({"endpoints": "../x"})), "keys.endpoints is \"../x\""),
             (json!({}), keys(json!({"endpoints": "a", "addresses": "a"})), "its own key"),

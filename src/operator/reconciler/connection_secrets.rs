@@ -85,6 +85,10 @@ impl<P: Platform> ConnectionSync<'_, P> {
             };
             data.insert(key, value);
         }
+        let has_all = |secret: &Secret| data.iter().all(|(key, value)| secret.data.get(key) == Some(value));
+        if entry.import_password && stored.as_ref().is_some_and(|secret| !secret.managed && has_all(secret)) {
+            return Ok(outdated);
+        }
         self.write(target, data, stored.as_ref()).await.map(|()| outdated)
     }
 

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
@@ -243,6 +244,7 @@ fn passes(
             .owns_stream(changes(server, namespace, news::of_budget))
             .watches_stream(changes(server, namespace, news::of_claim), cluster_of)
             .owns_stream(changes(server, namespace, NetworkPolicy::resource_version))
+            .watches_stream(changes(server, namespace, EndpointSlice::resource_version), cluster_of)
             .owns_stream(helpers)
             .reconcile_on(
                 server
@@ -272,10 +274,10 @@ fn passes(
     (store, ended)
 }
 
-/// Claims have no owner; their label says whose they are.
-fn cluster_of(claim: PersistentVolumeClaim) -> Option<ObjectRef<GuardedCluster>> {
-    let cluster = claim.labels().get(CLUSTER_LABEL)?;
-    Some(ObjectRef::new(cluster).within(&claim.namespace()?))
+/// The cluster does not own its PVCs and EndpointSlices, so their label identifies it.
+fn cluster_of(object: impl ResourceExt) -> Option<ObjectRef<GuardedCluster>> {
+    let cluster = object.labels().get(CLUSTER_LABEL)?;
+    Some(ObjectRef::new(cluster).within(&object.namespace()?))
 }
 
 /// Waits for a worker. The large futures are boxed only after that, because a whole fleet can be waiting.

@@ -242,7 +242,8 @@ impl<P: Platform> Reconciler<P> {
         Ok(report)
     }
 
-    /// Performs the step, runs the import's jobs and syncs users. Returns the step's error, and when to reconcile again.
+    /// Syncs member names, performs the step, runs the import's jobs and syncs users. Returns the step's error, and when
+    /// to reconcile again.
     async fn act(
         &self,
         planned: &Planned<P::Found>,
@@ -251,15 +252,34 @@ impl<P: Platform> Reconciler<P> {
         let Planned { observed, found, plan: Ok((validated, plan)) } = planned else {
             return (None, INVALID_SPEC_DELAY);
         };
+        let names_failed = Box::pin(self.sync_member_names(validated, observed, found)).await.is_err();
         let failure = Box::pin(self.perform(&plan.step, validated, observed, found)).await.err();
         self.record_attempt(&plan.step, observed, failure.as_ref());
         let step_delay = if failure.is_some() { RETRY_DELAY } else { plan.check_again_after };
+        let step_delay = if names_failed { step_delay.min(RETRY_DELAY) } else { step_delay };
         let import_delay =
             Box::pin(self.importer.act(&self.platform, &self.tenure, transfers, observed, found)).await;
         // A sync can take seconds, so it waits while the members are being changed.
         let is_idle = plan.step == Step::Nothing || failure.is_some();
         let auth_delay = if is_idle { self.auth().sync(observed).await } else { None };
         (failure, step_delay.min(import_delay).min(auth_delay.unwrap_or(Duration::MAX)))
+    }
+
+    /// A failure is only logged, so that it never holds back the repair of members.
+    async fn sync_member_names(
+        &self,
+        validated: &Validated,
+        observed: &Observed,
+        found: &P::Found,
+    ) -> Result<(), PlatformError> {
+        if validated.paused || observed.deleting {
+            return Ok(());
+        }
+        self.tenure.require("update member names")?;
+        self.platform.sync_member_names(validated, observed, found).await.inspect_err(|error| {
+            let Validated { namespace, name, .. } = validated;
+            tracing::warn!(namespace, name, error = chain(error), "failed to update member names");
+        })
     }
 
     fn record_attempt(&self, step: &Step, observed: &Observed, failure: Option<&PlatformError>) {

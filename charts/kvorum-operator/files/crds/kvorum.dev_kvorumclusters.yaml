@@ -1237,6 +1237,9 @@ spec:
                     gateway:
                       description: Publishes the certificate without a common name, which the JSON gateway requires. Defaults to false. Changing it does not restart Pods.
                       type: boolean
+                    importPassword:
+                      description: If this Secret exists in the cluster's namespace and the operator did not create it, takes the user's password from it instead of generating one, and leaves it unchanged. Changing it does not restart Pods.
+                      type: boolean
                     keys:
                       description: The items to publish, and the key of each. Defaults to `endpoints`, `ca.crt`, `tls.crt`, `tls.key`, `username` and `password`, as far as they apply. Changing it does not restart Pods.
                       nullable: true
@@ -1342,9 +1345,9 @@ spec:
                 description: Makes the API server reject deletion of this cluster. Requires the admission policy from the operator chart. Defaults to false. Changing it does not restart Pods.
                 type: boolean
               featureLevel:
-                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is Kvorum 0.2, and 2 is Kvorum 0.3. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
+                description: 'Highest feature level the cluster may enable: 0 is Kvorum 0.1, 1 is 0.2, 2 is 0.3, and 3 is 0.4. If unset, the level rises as soon as all members support it. Set it to the current level before an upgrade to keep rollback possible. A raised level cannot be lowered. Changing it triggers a rolling update.'
                 format: int32
-                maximum: 2.0
+                maximum: 3.0
                 minimum: 0.0
                 nullable: true
                 type: integer
@@ -5104,6 +5107,12 @@ spec:
                     items:
                       description: Another name for the client Service.
                       properties:
+                        memberPrefix:
+                          description: 'Makes the Service headless, with a StatefulSet''s DNS names: `PREFIX-0.NAME` and so on, one for each replica. Each resolves to a current voter.'
+                          maxLength: 61
+                          minLength: 1
+                          nullable: true
+                          type: string
                         name:
                           description: Name of the Service, in the cluster's namespace.
                           maxLength: 63
@@ -5126,6 +5135,10 @@ spec:
                       rule: '!self.exists(item, !item.name.matches(''^[a-z]([-a-z0-9]*[a-z0-9])?$''))'
                     - messageExpression: '''spec.service.aliases has the name %s: names must be unique''.format([self.filter(item, self.filter(other, other.name == item.name).size() > 1)[0].name])'
                       rule: '!self.exists(item, self.filter(other, other.name == item.name).size() > 1)'
+                    - messageExpression: '''spec.service.aliases has the memberPrefix %s: use lowercase letters, digits and dashes''.format([self.filter(item, has(item.memberPrefix) && !item.memberPrefix.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].memberPrefix])'
+                      rule: '!self.exists(item, has(item.memberPrefix) && !item.memberPrefix.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
+                    - messageExpression: '''spec.service.aliases: %s has a memberPrefix, so its port must be 2379; remove the port''.format([self.filter(item, has(item.memberPrefix) && has(item.port) && item.port != 2379)[0].name])'
+                      rule: '!self.exists(item, has(item.memberPrefix) && has(item.port) && item.port != 2379)'
                   annotations:
                     additionalProperties:
                       type: string
@@ -5676,7 +5689,7 @@ spec:
                 nullable: true
                 type: string
               featureLevel:
-                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, and level 2 needs 0.3 or later.
+                description: Feature level of the cluster. Level 1 needs Kvorum 0.2 or later, level 2 needs 0.3, and level 3 needs 0.4.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0

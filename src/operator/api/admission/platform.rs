@@ -148,6 +148,12 @@ fn add_alias_rules(root: &mut JSONSchemaProps) {
     ] {
         add(root, path, reject_items("self", filter, ".name", &format!("{path} has the name %s: {problem}")));
     }
+    let invalid = format!("has(item.memberPrefix) && !item.memberPrefix.matches('^{DNS_LABEL}$')");
+    let message = format!("{path} has the memberPrefix %s: use lowercase letters, digits and dashes");
+    add(root, path, reject_items("self", &invalid, ".memberPrefix", &message));
+    let maps_port = "has(item.memberPrefix) && has(item.port) && item.port != 2379";
+    let message = format!("{path}: %s has a memberPrefix, so its port must be 2379; remove the port");
+    add(root, path, reject_items("self", maps_port, ".name", &message));
     // Appending to metadata.name, whose length is unbounded, would make the rule too costly.
     let is_own = ["-client", "-members", "-discovery"].map(|suffix| {
         format!("item.name.endsWith('{suffix}') && item.name.substring(0, item.name.size() - {}) == self.metadata.name", suffix.len())

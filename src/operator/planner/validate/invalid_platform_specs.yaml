@@ -28,3 +28,5 @@
 "spec.storage.quota is 3Gi: must be at most half": {storage: {quota: 3Gi}}
 "aliases has the name 1st: use lowercase": {service: {aliases: [{name: 1st}]}}
 "aliases has the name etcd: names must be unique": {service: {aliases: [{name: etcd}, {name: etcd, port: 4001}]}}
+"aliases has the memberPrefix a.b: use lowercase": {service: {aliases: [{name: etcd, memberPrefix: a.b}]}}
+"etcd has a memberPrefix, so its port must be 2379": {service: {aliases: [{name: etcd, memberPrefix: a, port: 4001}]}}

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kvorum_api::{AuthMethod, AuthUser, PasswordSecretRef};
 use kvorum_client::{Credential, CredentialHashes, ServiceRole};
 use kvorum_planner::auth::{self, BACKUP_KEY, HASHES_KEY, OPERATOR_KEY};
+use kvorum_planner::connection::import_source;
 use rand::distr::{Alphanumeric, SampleString};
 
 use super::AuthSync;
@@ -65,13 +66,29 @@ impl<P: Platform> AuthSync<'_, P> {
             let secret = self.platform.read_secret(name).await.map_err(describe)?;
             secret.ok_or_else(|| format!("Secret {name} does not exist; create it"))?.data
         } else {
+            let imported = self.read_imported_password(observed, user).await?;
             let complete = |data: &mut SecretData| {
                 data.insert("username".to_owned(), user.name.clone().into());
+                data.extend(imported.map(|password| (location.key.clone(), password.into())));
                 data.entry(location.key.clone()).or_insert_with(|| generate().into());
             };
             self.ensure_secret(observed, name, complete).await?
         };
         parse_password(&data, &location)
+    }
+
+    /// Returns the password in a connection Secret with `importPassword`, if someone else created that Secret.
+    async fn read_imported_password(
+        &self,
+        observed: &Observed,
+        user: &AuthUser,
+    ) -> Result<Option<String>, String> {
+        let Some(source) = import_source(observed, &user.name) else { return Ok(None) };
+        let secret = self.platform.read_secret(&source.name).await.map_err(describe)?;
+        secret
+            .filter(|secret| !secret.managed)
+            .map(|secret| parse_password(&secret.data, &source))
+            .transpose()
     }
 
     /// Returns the contents of a generated Secret, after `complete` has added what is missing.

@@ -64,15 +64,21 @@ pub fn client_service(validated: &Validated) -> Service {
 /// The label of a Service from `spec.service.aliases`. Its value is the cluster's name.
 pub(crate) const ALIAS_LABEL: &str = "kvorum.dev/alias-of";
 
-/// Builds the aliases, which route to the same members as the client Service.
+/// Builds the aliases, which route to the same members as the client Service. An alias with a `memberPrefix` has no
+/// selector, because the operator writes its EndpointSlices.
 pub(crate) fn alias_services(validated: &Validated) -> Vec<Service> {
     let aliases = validated.spec.service.iter().flat_map(|settings| &settings.aliases);
     let build = |alias: &ServiceAlias| {
         let mut client = port("client", "client", CLIENT_PORT);
         client.port = alias.port.unwrap_or(client.port);
+        let is_headless = alias.member_prefix.is_some();
+        if is_headless {
+            client.target_port = Some(IntOrString::Int(client.port));
+        }
         let spec = ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
-            selector: Some(voters(validated)),
+            cluster_ip: is_headless.then(|| "None".to_owned()),
+            selector: (!is_headless).then(|| voters(validated)),
             ports: Some(vec![client]),
             ..ServiceSpec::default()
         };

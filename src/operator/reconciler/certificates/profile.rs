@@ -1,6 +1,6 @@
 //! The certificates that a cluster needs, and the checks that each must pass.
 
-use kvorum_api::{ConditionReason, TlsSpec};
+use kvorum_api::{ConditionReason, ServiceAlias, TlsSpec};
 use kvorum_planner::tls::TlsFault;
 use kvorum_tls::{Bundle, BundleError, CertificateNames, Usage, Verified};
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,9 @@ use crate::build::client_name;
 use crate::names::Addressing;
 use crate::observed::Observed;
 use crate::platform::kubernetes::dns::CLUSTER_DOMAIN;
+
+/// The schema's limit on `spec.replicas`.
+const REPLICAS_MAX: usize = 9;
 
 pub(super) const DAY: i64 = 86_400;
 
@@ -132,7 +135,9 @@ fn server_hosts(observed: &Observed, spec: &TlsSpec) -> (Vec<String>, Vec<String
     let mut optional = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
     if let Addressing::Service { namespace, .. } = &observed.addressing {
         let aliases = observed.spec.service.iter().flat_map(|settings| &settings.aliases);
-        for service in aliases.map(|alias| alias.name.clone()).chain([client_name(&observed.cluster.name)]) {
+        optional.extend(aliases.clone().flat_map(|alias| member_alias_hosts(alias, namespace)));
+        let plain = aliases.filter(|alias| alias.member_prefix.is_none());
+        for service in plain.map(|alias| alias.name.clone()).chain([client_name(&observed.cluster.name)]) {
             required.push(format!("{service}.{namespace}.svc"));
             optional.extend([format!("{service}.{namespace}"), service]);
         }
@@ -140,6 +145,20 @@ fn server_hosts(observed: &Observed, spec: &TlsSpec) -> (Vec<String>, Vec<String
     }
     required.extend(spec.dns_names.iter().chain(&spec.ip_addresses).cloned());
     (required, optional)
+}
+
+/// Returns the names of an alias with a `memberPrefix`, for any number of replicas.
+///
+/// They are optional, because the chart kvorum-etcd adds such an alias to running clusters. A certificate that the user
+/// provides must stay acceptable.
+fn member_alias_hosts(alias: &ServiceAlias, namespace: &str) -> Vec<String> {
+    let ServiceAlias { name, member_prefix: Some(prefix), .. } = alias else { return Vec::new() };
+    let qualified =
+        ["", ".svc", &format!(".svc.{}", *CLUSTER_DOMAIN)].map(|end| format!("{name}.{namespace}{end}"));
+    let wildcards = qualified.clone().map(|host| format!("*.{host}"));
+    // OpenSSL and webpki ignore a wildcard that has only one label after it.
+    let short = (0..REPLICAS_MAX).map(|index| format!("{prefix}-{index}.{name}"));
+    short.chain([name.clone()]).chain(qualified).chain(wildcards).collect()
 }
 
 /// Returns a name that covers all present and future members.
@@ -171,4 +190,28 @@ pub(super) fn is_expiring(certificate: &Verified, now: i64) -> bool {
 
 pub(super) fn fault(reason: ConditionReason, role: Role, secret: &str, problem: &str) -> TlsFault {
     TlsFault { reason, message: format!("{} certificate in Secret {secret}: {problem}", role.name()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::build::addressing;
+
+    #[test]
+    fn member_names_are_requested_but_not_required() {
+        let spec = json!({ "service": { "aliases": [{ "name": "etcd-headless", "memberPrefix": "etcd" }] } });
+        let plain = Observed { addressing: addressing("db", "prod"), ..Observed::empty() };
+        let aliased = Observed { spec: serde_json::from_value(spec).unwrap(), ..plain.clone() };
+        let [plain, aliased] =
+            [plain, aliased].map(|observed| Profile::of(Role::Server, &observed, &TlsSpec::default()));
+        for end in ["", ".prod", ".prod.svc", &format!(".prod.svc.{}", *CLUSTER_DOMAIN)] {
+            for start in ["", "etcd-0.", "etcd-8."] {
+                let host = format!("{start}etcd-headless{end}");
+                assert!(aliased.names.is_valid_for(&host) && !plain.names.is_valid_for(&host), "{host}");
+            }
+        }
+        assert_eq!(aliased.required, plain.required);
+    }
 }

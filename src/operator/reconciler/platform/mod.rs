@@ -53,6 +53,17 @@ pub trait Platform: Send + Sync {
         found: &Self::Found,
     ) -> impl Future<Output = Result<(), PlatformError>> + Send;
 
+    /// Points the per-member names of aliases at the current voters. It writes nothing if they are current.
+    #[doc(hidden)]
+    fn sync_member_names(
+        &self,
+        _validated: &Validated,
+        _observed: &Observed,
+        _found: &Self::Found,
+    ) -> impl Future<Output = Result<(), PlatformError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Checks whether the platform would accept `launch` once the member's current process has stopped, and
     /// returns the rejection message if not. Changes nothing. The default accepts every launch.
     ///

@@ -42,18 +42,25 @@ pub(super) fn is_alias(service: &Service, cluster: &str, uid: &str) -> bool {
 pub(super) fn changes(services: &BTreeMap<String, Service>, validated: &Validated) -> Vec<AliasChange> {
     let mut live: BTreeMap<_, _> =
         services.iter().filter(|(_, service)| is_alias(service, &validated.name, &validated.uid)).collect();
-    let mut changes = Vec::new();
+    let (mut changes, mut obsolete) = (Vec::new(), Vec::new());
     for desired in alias_services(validated) {
         match live.remove(&desired.name_any()) {
             None => changes.push(AliasChange::Create(Box::new(desired))),
             Some(current) if is_current(current, &desired) => {}
+            // `clusterIP` is immutable, so the Service is deleted first and created in a later reconcile.
+            Some(current) if is_headless(current) != is_headless(&desired) => obsolete.push(current),
             Some(current) => changes
                 .push(AliasChange::Update { name: desired.name_any(), patch: patch(current, &desired) }),
         }
     }
-    let obsolete = live.into_values().filter(|service| service.metadata.deletion_timestamp.is_none());
-    changes.extend(obsolete.map(|service| AliasChange::Delete(Box::new(service.clone()))));
+    obsolete.extend(live.into_values());
+    obsolete.retain(|service| service.metadata.deletion_timestamp.is_none());
+    changes.extend(obsolete.into_iter().map(|service| AliasChange::Delete(Box::new(service.clone()))));
     changes
+}
+
+pub(super) fn is_headless(service: &Service) -> bool {
+    service.spec.as_ref().and_then(|spec| spec.cluster_ip.as_deref()) == Some("None")
 }
 
 fn is_current(live: &Service, desired: &Service) -> bool {
@@ -97,6 +104,9 @@ mod tests {
             matches!(&changes(&own, &moved)[..], [AliasChange::Update { patch, .. }] if patch["spec"]["ports"][0]["port"] == 4001)
         );
         assert!(matches!(changes(&own, &removed)[..], [AliasChange::Delete(_)]));
+        let headless = cluster(json!([{ "name": "etcd", "memberPrefix": "etcd" }]));
+        assert!(matches!(changes(&own, &headless)[..], [AliasChange::Delete(_)]));
+        assert_eq!(changes(&alias_services(&headless)[0], &headless), []);
 
         let (mut orphan, mut unlabeled, mut foreign) = (own.clone(), own.clone(), own);
         orphan.metadata.owner_references = None;

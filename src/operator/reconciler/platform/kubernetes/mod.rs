@@ -13,6 +13,7 @@ mod endpoints;
 mod error;
 pub(crate) mod helper_pods;
 mod import;
+mod member_names;
 mod network_policy;
 pub mod news;
 mod node_cache;
@@ -39,6 +40,7 @@ use std::sync::{Arc, OnceLock};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
 use kube::runtime::events::Recorder;
@@ -117,6 +119,8 @@ pub struct Found {
     topology: topology::VolumeNodes,
     classes: volumes::Classes,
     policies: network_policy::Policies,
+    /// The EndpointSlices of aliases. `None` if they were not read.
+    slices: Option<Vec<EndpointSlice>>,
     /// The rejected updates of owned resources, each with its error.
     refused: BTreeMap<String, String>,
 }
@@ -194,6 +198,15 @@ impl Platform for Kubernetes {
         found: &Found,
     ) -> Result<(), PlatformError> {
         perform::perform(self, step, validated, observed, found).await
+    }
+
+    async fn sync_member_names(
+        &self,
+        validated: &Validated,
+        observed: &Observed,
+        found: &Found,
+    ) -> Result<(), PlatformError> {
+        self.sync_slices(validated, observed, found).await
     }
 
     async fn dry_run(

@@ -31,7 +31,7 @@ struct Taken {
 
 /// By a webhook, by rights or a quota; or because it is not valid, as beside what somebody else has set. To ask again at
 /// once would be to hear the same.
-fn is_refusal(error: &PlatformError) -> bool {
+pub(super) fn is_refusal(error: &PlatformError) -> bool {
     let refused = |Refused(status): &Refused| matches!(status.code, 400 | 403 | 422);
     error.source.downcast_ref().is_some_and(refused) || error.source.is::<Taken>()
 }
@@ -391,7 +391,7 @@ impl Kubernetes {
         self.patch::<K>(name, &Patch::Apply(object), doing).await
     }
 
-    async fn patch<K: Object>(
+    pub(super) async fn patch<K: Object>(
         &self,
         name: &str,
         patch: &Patch<impl Serialize + Debug>,
@@ -426,7 +426,7 @@ impl Kubernetes {
     }
 
     /// Makes the object, unless it is there already and `ours` says so.
-    async fn create<K: Object>(
+    pub(super) async fn create<K: Object>(
         &self,
         object: &K,
         what: String,

@@ -50,6 +50,7 @@ impl Kubernetes {
             topology,
             classes,
             policies: self.read_policies(&cluster).await,
+            slices: self.read_slices(&cluster).await,
             refused: self.refused_objects.standing(),
             cluster,
             pods,

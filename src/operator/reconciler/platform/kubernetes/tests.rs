@@ -86,6 +86,7 @@ pub(super) fn settled() -> (Found, Surroundings) {
         topology: Default::default(),
         classes: Default::default(),
         policies: Default::default(),
+        slices: None,
         refused: Default::default(),
     };
     let wanted = Surroundings {
