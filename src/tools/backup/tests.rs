@@ -12,6 +12,7 @@ use crate::layout::{ChainHeader, Manifest, SegmentName, Timeline, generate_snaps
 use crate::restore::plan::{Choice, Plan};
 use crate::retention::Scope;
 use crate::retention::plan::plan;
+use crate::retention::single::assess;
 use crate::{Retention, Selection, Target};
 
 const OWN: &str = "own";
@@ -158,6 +159,24 @@ fn names(catalog: &Catalog) -> Vec<&str> {
 
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..Default::default() })]
+
+    #[test]
+    fn a_deletion_without_a_reported_loss_keeps_every_window_and_the_newest_point(steps in histories()) {
+        let before = simulate(&steps);
+        let recoverable = |catalog: &Catalog, id: &str| {
+            let histories = Histories::of(catalog);
+            let history = histories.get(id).cloned().unwrap_or_default();
+            let windows = Vec::from_iter(history.spans().into_iter().filter_map(|span| Some(history.window(span)?.0)));
+            let saved = history.backups.iter().filter(|backup| backup.is_good()).map(|backup| backup.info().revision);
+            (saved.chain(windows.iter().map(|window| window.end_revision)).max(), windows)
+        };
+        for backup in &before.backups {
+            let (id, mut after) = (&backup.info().history, before.clone());
+            after.backups.retain(|other| other != backup);
+            let losses = assess(&before, backup).losses;
+            prop_assert_eq!(losses.is_empty(), recoverable(&before, id) == recoverable(&after, id), "{:?}", losses);
+        }
+    }
 
     #[test]
     fn retention_keeps_what_it_promises(steps in histories(), last in 1..4_usize, hours in 0..20_usize, idle in 0..6_usize) {

@@ -5,6 +5,7 @@
 
 mod age;
 pub(crate) mod plan;
+pub(crate) mod single;
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -55,7 +56,15 @@ pub async fn prune(store: &Store, options: &PruneOptions) -> Result<Pruned> {
     let catalog = audit::load_catalog(store, scratch_dir).await?;
     let history = plan::current_history(&catalog, &retention.schedule, history.as_deref())?;
     let pruning = Pruning { store, retention, scratch: scratch_dir, dry_run: *dry_run };
-    pruning.run(catalog, Scope { history: &history, saved: None }).await
+    // This also removes the leftovers of failed uploads, so it runs even if the schedule has nothing.
+    let pruned = pruning.run(catalog, Scope { history: &history, saved: None }).await?;
+    if history.is_empty() {
+        return Err(Reason::BackupNotFound.error(format!(
+            "--schedule={}: the store has no backup of this schedule; `kvorumctl backup list` shows the schedules",
+            retention.schedule
+        )));
+    }
+    Ok(pruned)
 }
 
 /// Deletes every backup and chain of a history, or one chain that belongs to none.
@@ -86,7 +95,7 @@ impl Pruning<'_> {
             let deletions = plan::plan(&catalog, self.retention, scope, now);
             let unverified = deletions.survivors.iter().find(|backup| !verified.contains(&backup.info.name));
             if let Some(manifest) = unverified.copied().cloned() {
-                self.verify(&mut catalog, &manifest).await?;
+                mark_if_damaged(self.store, &mut catalog, &manifest, self.scratch).await?;
                 verified.insert(manifest.info.name);
                 continue;
             }
@@ -103,21 +112,26 @@ impl Pruning<'_> {
         let unrelated = Histories::of(&catalog).unrelated_to(scope.history);
         Ok(Pruned { names: Vec::from_iter(deletions.names()), result: deletions.result, unrelated })
     }
+}
 
-    /// Marks the backup as damaged if it cannot be restored.
-    async fn verify(&self, catalog: &mut Catalog, manifest: &Manifest) -> Result<()> {
-        match SnapshotFile::scan_backup(self.store, manifest, None, self.scratch, &crate::silent()).await {
-            Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
-                return Err(error);
-            }
-            Err(_) => {
-                let damaged = catalog.backups.iter_mut().filter(|backup| backup.manifest == *manifest);
-                damaged.for_each(|backup| backup.intact = false);
-            }
-            Ok(_) => {}
+/// Marks the backup as damaged if it cannot be restored.
+async fn mark_if_damaged(
+    store: &Store,
+    catalog: &mut Catalog,
+    manifest: &Manifest,
+    scratch: &Path,
+) -> Result<()> {
+    match SnapshotFile::scan_backup(store, manifest, None, scratch, &crate::silent()).await {
+        Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
+            return Err(error);
         }
-        Ok(())
+        Err(_) => {
+            let damaged = catalog.backups.iter_mut().filter(|backup| backup.manifest == *manifest);
+            damaged.for_each(|backup| backup.intact = false);
+        }
+        Ok(_) => {}
     }
+    Ok(())
 }
 
 async fn delete(store: &Store, catalog: &Catalog, deletions: &Deletions<'_>) -> Result<()> {
