@@ -13,11 +13,15 @@ mod common;
 
 mod auth;
 mod backup;
+mod errors;
 mod leases;
 mod maintenance;
 mod server;
+mod status;
+mod stopped;
 mod story;
 mod tool;
+mod usage;
 
 use std::time::Duration;
 

@@ -63,6 +63,18 @@ impl Tool {
         Tool { name: "kvorumctl", path, endpoints: Endpoints::Variable }
     }
 
+    /// Our program under its own name, under which it explains its failures.
+    pub(super) fn kvorumctl() -> Tool {
+        Tool { name: "kvorumctl", path: program("kvorumctl").into(), endpoints: Endpoints::Variable }
+    }
+
+    /// Runs a line that must exit with `code`, and returns the last line of standard error.
+    pub(super) async fn error(&self, line: &str, endpoints: &str, code: i32) -> String {
+        let run = self.run(&Step::line(line), Some(endpoints)).await;
+        assert_eq!(run.code, Some(code), "{} {line}: {}", self.name, run.err);
+        run.err.lines().last().unwrap_or_default().to_owned()
+    }
+
     pub(super) async fn run(&self, step: &Step, endpoints: Option<&str>) -> Run {
         let run = timeout(PATIENCE, heard(self.command(step, endpoints), step)).await;
         run.unwrap_or_else(|_| panic!("{}: {} does not end", self.name, step.shown()))
@@ -169,5 +181,12 @@ async fn read_until(out: impl AsyncRead + Unpin, needle: &str) -> Vec<u8> {
         if String::from_utf8_lossy(&seen).contains(needle) {
             return seen;
         }
+    }
+}
+
+#[track_caller]
+pub(super) fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
 }

@@ -493,7 +493,8 @@ async fn begin_damaged(bench: &Bench, cluster: &mut Cluster, lost: &str) {
     let said = held(&mut cluster.members[0]).await;
     assert!(said.salvageable && !said.is_whole(), "{said:?}");
     let dir = cluster.members[0].data_dir.to_str().expect("a path is text").to_owned();
-    bench.note(&format!("\n{}", recover(&["inspect", &dir]).expect("it can be looked at")));
+    let error = recover(&["inspect", &dir]).expect_err("it is damaged");
+    assert!(error.contains("can use its readable part"), "{error}");
     let shown = recover(&["plan", "-w=json", lost, &dir]).expect("there is a plan");
     bench.note(&shown);
     let shown: serde_json::Value = serde_json::from_str(&shown).expect("it is JSON");
@@ -502,10 +503,8 @@ async fn begin_damaged(bench: &Bench, cluster: &mut Cluster, lost: &str) {
     assert!(why.contains("is damaged and readable only up to entry"), "{why}");
     let plan = shown["plan"].as_str().expect("a plan has a name");
     recover(&["apply", &format!("--plan={plan}"), lost, &dir]).expect("the plan is carried out");
-    let copied =
-        recover(&["inspect", "-w=json", &format!("{dir}/before-{plan}")]).expect("it was copied before");
-    let copied: serde_json::Value = serde_json::from_str(&copied).expect("it is JSON");
-    assert_eq!(copied[0]["position"]["salvageable"], true);
+    let error = recover(&["inspect", &format!("{dir}/before-{plan}")]).expect_err("the copy has the damage");
+    assert!(error.contains("can use its readable part"), "{error}");
     cluster.start().await;
     grow(cluster).await;
     cluster.assert_equal_stores().await;

@@ -8,9 +8,9 @@ use kvorum_proto::etcdserverpb as pb;
 
 use super::fail::{Exit, Failure, describe};
 use super::globals::{Globals, log_line};
+use super::member_arg::MemberArg;
 use super::print::EndpointHealth;
-use super::text::lossy;
-use super::{Session, print, say, text};
+use super::{Session, diagnosis, print, say, text};
 
 /// Any key will do: reading it takes the same way through the cluster as every linearizable read.
 const PROBE_KEY: &[u8] = b"health";
@@ -37,8 +37,8 @@ pub(super) async fn status(mut session: Session) -> Result<(), Failure> {
             Ok(status) => found.push((endpoint, status)),
             Err(error) => {
                 failed = true;
-                note_unreached(&endpoint, &error);
-                say(&format!("Failed to get the status of endpoint {endpoint} ({})\n", describe(&error)));
+                let why = explain(&session, &globals, &endpoint, &error).await;
+                say(&format!("Failed to get the status of endpoint {endpoint} ({why})\n"));
             }
         }
     }
@@ -77,8 +77,7 @@ pub(super) async fn defragment(mut session: Session) -> Result<(), Failure> {
             Ok(_) => print(format!("Finished defragmenting etcd member[{endpoint}]. took {took}\n"))?,
             Err(error) => {
                 failed = true;
-                note_unreached(&endpoint, &error);
-                let why = describe(&error);
+                let why = explain(&session, &globals, &endpoint, &error).await;
                 say(&format!("Failed to defragment etcd member[{endpoint}]. took {took}. ({why})\n"));
             }
         }
@@ -90,8 +89,9 @@ pub(super) async fn move_leader(mut session: Session) -> Result<(), Failure> {
     let [target] = session.args() else {
         return Err(Failure::bad_args("move-leader command needs 1 argument"));
     };
-    let target = MemberId(text::parse_uint(&lossy(target), 16).map_err(Failure::bad_args)?);
+    let target = MemberArg::parse(&session, target).map_err(Failure::bad_args)?;
     let (client, printer) = session.connect().await?;
+    let target = target.resolve(&client).await?;
     for member in client.each() {
         let status = member.status().await?;
         let me = status.header.map_or(0, |header| header.member_id);
@@ -164,6 +164,17 @@ fn describe_alarms(alarms: &[pb::AlarmMember]) -> String {
         Ok(pb::AlarmType::None) | Err(_) => "UNKNOWN ",
     };
     alarms.iter().fold("Active Alarm(s): ".to_owned(), |text, alarm| text + name(alarm))
+}
+
+/// Describes the failure of one endpoint, with its cause unless the program runs as etcdctl.
+async fn explain(session: &Session, globals: &Globals, endpoint: &str, error: &Error) -> String {
+    note_unreached(endpoint, error);
+    let text = describe(error);
+    if session.is_etcdctl() {
+        return text;
+    }
+    let cause = diagnosis::cause_of(&text, globals, &[endpoint.to_owned()]).await;
+    cause.map(|cause| diagnosis::append(&text, &cause)).unwrap_or(text)
 }
 
 /// "context deadline exceeded" hides why; the reason goes to standard error as a log line.

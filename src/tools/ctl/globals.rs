@@ -108,6 +108,20 @@ impl Globals {
         }
     }
 
+    pub(super) fn uses_tls(&self, endpoint: &str) -> bool {
+        match endpoint.split_once(':') {
+            Some(("https" | "unixs", _)) => true,
+            Some(("http" | "unix", _)) => false,
+            _ => self.security.tls.by_default,
+        }
+    }
+
+    /// Returns the same settings without a password, token or service credential.
+    pub(super) fn anonymous(&self) -> Globals {
+        let security = Security { credentials: Credentials::None, ..self.security.clone() };
+        Globals { security, ..self.clone() }
+    }
+
     /// Returns an authenticated client.
     pub(super) async fn connect(&self) -> Result<Client, Failure> {
         let client = self.client()?;

@@ -1,16 +1,19 @@
 //! `kvorumctl`: the commands of etcdctl, the snapshot commands of etcdutl, and Kvorum's own tools.
 //!
-//! Scripts depend on standard output, exit codes and the last line of standard error, so these match etcdctl 3.7.
+//! Scripts depend on standard output and exit codes, so these match etcdctl 3.7. Under the name `etcdctl`, so does
+//! the last line of standard error.
 //! docs/reference/kvorumctl.md lists the exceptions.
 
 mod alarm;
 mod auth;
 mod backup;
-mod bench;
+#[doc(hidden)]
+pub mod bench;
 mod check;
 mod child;
 mod cli;
 mod concurrency;
+mod diagnosis;
 mod discovery;
 mod downgrade;
 mod endpoint;
@@ -21,13 +24,18 @@ mod interrupt;
 mod kv;
 mod lease;
 mod member;
+mod member_arg;
 mod migrate;
 mod mirror;
 mod print;
 mod recover;
+#[doc(hidden)]
+pub mod screen;
 mod security;
 mod session;
 mod snapshot;
+mod status;
+mod stopped;
 mod terminal;
 mod text;
 mod top;

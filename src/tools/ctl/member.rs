@@ -1,10 +1,10 @@
 //! `member`: list and change the members of the cluster.
 
 use kvorum_client::{Consistency, Role};
-use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
 
 use super::fail::{Exit, Failure};
+use super::member_arg::MemberArg;
 use super::print::{Format, MemberAnswer};
 use super::text::lossy;
 use super::{Session, kv, print, text};
@@ -28,16 +28,18 @@ pub(super) async fn add(mut session: Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn remove(mut session: Session) -> Result<(), Failure> {
-    let id = member_id(session.args())?;
+    let member = member_arg(&session)?;
     let (client, printer) = session.connect().await?;
+    let id = member.resolve(&client).await?;
     print(printer.members(&MemberAnswer::Removed(id, &client.remove_member(id, None).await?))?)
 }
 
 pub(super) async fn update(mut session: Session) -> Result<(), Failure> {
-    let id = member_id(session.args())?;
+    let member = member_arg(&session)?;
     let urls = peer_urls(&session)?;
     let (client, printer) = session.connect().await?;
     check_urls(&urls)?;
+    let id = member.resolve(&client).await?;
     print(printer.members(&MemberAnswer::Updated(id, &client.update_member(id, &urls, None).await?))?)
 }
 
@@ -51,17 +53,17 @@ pub(super) async fn list(mut session: Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn promote(mut session: Session) -> Result<(), Failure> {
-    let id = member_id(session.args())?;
+    let member = member_arg(&session)?;
     let (client, printer) = session.connect().await?;
+    let id = member.resolve(&client).await?;
     print(printer.members(&MemberAnswer::Promoted(id, &client.promote_member(id, None).await?))?)
 }
 
-fn member_id(args: &[Vec<u8>]) -> Result<MemberId, Failure> {
-    let [id] = args else {
+fn member_arg(session: &Session) -> Result<MemberArg, Failure> {
+    let [arg] = session.args() else {
         return Err(Failure::bad_args("member ID is not provided"));
     };
-    text::parse_uint(&lossy(id), 16)
-        .map(MemberId)
+    MemberArg::parse(session, arg)
         .map_err(|error| Failure::bad_args(format!("bad member ID arg ({error}), expecting ID in Hex")))
 }
 

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::fail::{Exit, Failure};
 use super::print::{Format, table};
+use super::screen::printable;
 use super::text::lossy;
 use super::{Session, print};
 
@@ -51,9 +52,18 @@ pub(super) fn inspect(mut session: Session) -> Result<(), Failure> {
     let format = format(&mut session)?;
     let held = hold(session.args())?;
     match format {
-        Format::Json => print_json(&held.iter().map(directory).collect::<Vec<_>>().into()),
-        _ => print(table::draw(&COLUMNS, &held.iter().map(row).collect::<Vec<_>>())),
+        Format::Json => print_json(&held.iter().map(directory).collect::<Vec<_>>().into())?,
+        _ => print(table::draw(&COLUMNS, &held.iter().map(row).collect::<Vec<_>>()))?,
     }
+    let damaged = held.iter().filter(|held| !held.position.is_whole()).map(|held| {
+        let use_of_it = match held.position.salvageable {
+            true => "`recover plan` can use its readable part",
+            false => "no recovery can start from it",
+        };
+        printable(&format!("{} is not intact: {}; {use_of_it}", held.name, held.position.checksum))
+    });
+    let damaged = Vec::from_iter(damaged);
+    if damaged.is_empty() { Ok(()) } else { Err(Failure::failed(damaged.join(". "))) }
 }
 
 pub(super) fn make_plan(mut session: Session) -> Result<(), Failure> {

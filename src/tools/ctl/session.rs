@@ -1,8 +1,10 @@
 //! One invocation of a command: its arguments, flags and `ETCDCTL_` variables.
 
+use std::sync::{Arc, OnceLock};
+
 use kvorum_client::Client;
 
-use crate::cli::Flags;
+use crate::cli::{self, Flags};
 use crate::fail::{Exit, Failure};
 use crate::globals::{self, Environment, Globals, log_line};
 use crate::print::Printer;
@@ -17,9 +19,16 @@ pub(crate) struct Session {
     pub environment: Environment,
     /// Endpoints from SRV records. If there are any, they replace `--endpoints`.
     pub endpoints: Vec<String>,
+    /// The settings that the command has read. They outlive it, so that a failure can be diagnosed.
+    pub connection: Arc<OnceLock<Globals>>,
 }
 
 impl Session {
+    /// Returns whether the program runs as `etcdctl` or `etcdutl`, and so must fail as they do.
+    pub(crate) fn is_etcdctl(&self) -> bool {
+        self.program != "kvorumctl"
+    }
+
     pub(crate) fn args(&self) -> &[Vec<u8>] {
         &self.flags.args
     }
@@ -58,6 +67,7 @@ impl Session {
         if !self.endpoints.is_empty() {
             globals.endpoints.clone_from(&self.endpoints);
         }
+        self.connection.get_or_init(|| globals.clone());
         Ok((globals, printer))
     }
 
@@ -83,13 +93,20 @@ impl Session {
         self.environment.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
 
-    /// Sets flags from variables and returns warnings. Setting both a flag and its variable is an error.
+    /// Sets flags from variables and returns warnings. A flag overrides its variable, except that etcdctl's
+    /// flags conflict with theirs.
     fn apply_environment(&mut self) -> Result<String, Failure> {
         const CONFLICT: &str = "conflicting environment variable is shadowed by corresponding command-line flag \
                                 (either unset environment variable or disable flag))";
         let mut warnings = String::new();
         for (name, value) in self.environment.iter().filter(|(name, _)| name.starts_with("ETCDCTL_")) {
             let warning = match self.inherited.iter().find(|flag| globals::variable(flag) == *name) {
+                Some(flag) if self.flags.changed(flag) && !cli::is_etcdctl_flag(flag) => continue,
+                Some(flag) if self.flags.changed(flag) && !self.is_etcdctl() => {
+                    return Err(Failure::failed(format!(
+                        "{name} is shadowed by --{flag}; set only one of them"
+                    )));
+                }
                 Some(flag) if self.flags.changed(flag) => {
                     let text = log_line("fatal", CONFLICT, &[("environment-variable", name)]);
                     return Err(Failure { exit: Exit::Failed, text });
@@ -154,6 +171,17 @@ mod tests {
         let failure =
             session("get --endpoints=c:3", &[("ETCDCTL_ENDPOINTS", "a:1")]).apply_environment().unwrap_err();
         assert!(failure.text.contains("shadowed") && failure.text.contains("ETCDCTL_ENDPOINTS"));
+    }
+
+    #[test]
+    fn own_flags_override_their_variables() {
+        let variables = [("ETCDCTL_NAME_SERVERS", "127.0.0.2"), ("ETCDCTL_STORE", "file:///variable")];
+        let mut session = session("backup list --store=file:///flag --name-servers=127.0.0.1", &variables);
+        assert_eq!(session.apply_environment().unwrap(), "");
+        assert_eq!(
+            ["store", "name-servers"].map(|flag| session.flags.text(flag)),
+            ["file:///flag", "127.0.0.1"]
+        );
     }
 
     #[test]

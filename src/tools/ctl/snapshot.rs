@@ -1,4 +1,5 @@
 //! `snapshot save`, and etcdutl's `snapshot status`, `snapshot restore` and `hashkv`.
+//! All but `restore` can also read a data directory, through `stopped`.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -13,11 +14,24 @@ use tempfile::NamedTempFile;
 use crate::fail::{Exit, Failure, describe, describe_io};
 use crate::globals::{Globals, log_line};
 use crate::interrupt::Interrupt;
+use crate::stopped::Directory;
 use crate::terminal::{Unit, progress_bar, progress_callback};
 use crate::{Session, print, say};
 
 pub(super) async fn save(mut session: Session) -> Result<(), Failure> {
     let path = file_arg(&session, "snapshot save expects one argument <filename>")?;
+    let flags = &session.flags;
+    // An unset shell variable must not select an endpoint instead.
+    if flags.changed("data-dir") && (flags.text("data-dir").is_empty() || flags.changed("endpoints")) {
+        return Err(Failure::bad_args(
+            "--data-dir needs a directory, and cannot be combined with --endpoints",
+        ));
+    }
+    if let Some(directory) = Directory::new(flags.non_empty("data-dir").map(Path::new), flags)? {
+        let saved = Interrupt::catch()?.cancels(save_directory(directory, &path)).await;
+        saved.map_err(|failure| failure.with_exit(Exit::Interrupted))?;
+        return print(format!("Snapshot saved at {}\n", path.display()));
+    }
     let (globals, _) = session.globals()?;
     let transfer = async {
         let saved = tokio::time::timeout(globals.transfer_timeout, save_to(&globals, &path)).await;
@@ -42,6 +56,22 @@ async fn save_to(globals: &Globals, path: &Path) -> Result<String, Failure> {
     let version = download(&client, &mut file).await?;
     file.verify_and_commit().await?;
     Ok(version)
+}
+
+async fn save_directory(directory: Directory, path: &Path) -> Result<(), Failure> {
+    if directory.contains(parent_of(path)) {
+        return Err(Failure::failed(format!(
+            "cannot save to {path:?}: choose a path outside the data directory"
+        )));
+    }
+    let partial = PartialFile::create(path)?;
+    let file = partial.file.as_file().try_clone()?;
+    tokio::task::spawn_blocking(move || directory.write_snapshot(&file)).await.map_err(Failure::failed)??;
+    partial.verify_and_commit().await
+}
+
+fn parent_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 async fn download(client: &Client, file: &mut PartialFile<'_>) -> Result<String, Failure> {
@@ -77,8 +107,7 @@ impl<'a> PartialFile<'a> {
                 "cannot save to {path:?}: expected the path of a regular file"
             )));
         };
-        let directory =
-            path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let directory = parent_of(path);
         let prefix = format!("{}.", name.display());
         let file = tempfile::Builder::new().prefix(&prefix).suffix(".part").tempfile_in(directory);
         Ok(PartialFile { file: file.map_err(|error| io_failure("create", path, &error))?, path, directory })
@@ -109,7 +138,10 @@ pub(super) fn status(mut session: Session) -> Result<(), Failure> {
     let path = file_arg(&session, "snapshot status requires exactly one argument")?;
     check_exists(&path)?;
     let printer = offline_printer(&mut session)?;
-    let status = kvorum_snapshot::status(&path, &progress("Reading")).map_err(Failure::failed)?;
+    let status = match Directory::new(path.is_dir().then_some(&path), &session.flags)? {
+        Some(directory) => directory.status()?,
+        None => kvorum_snapshot::status(&path, &progress("Reading")).map_err(Failure::failed)?,
+    };
     print(printer.snapshot_status(&status)?)
 }
 
@@ -118,8 +150,11 @@ pub(super) fn hash_kv(mut session: Session) -> Result<(), Failure> {
     let path = file_arg(&session, &usage).map_err(|failure| failure.with_exit(Exit::Failed))?;
     let printer = offline_printer(&mut session)?;
     check_exists(&path)?;
-    let hash = kvorum_snapshot::hash_kv(&path, session.flags.int("rev"), &progress("Hashing"))
-        .map_err(Failure::failed)?;
+    let revision = session.flags.int("rev");
+    let hash = match Directory::new(path.is_dir().then_some(&path), &session.flags)? {
+        Some(directory) => directory.hash_kv(revision)?,
+        None => kvorum_snapshot::hash_kv(&path, revision, &progress("Hashing")).map_err(Failure::failed)?,
+    };
     print(printer.snapshot_hash(hash.hash, hash.hash_revision.0, hash.compact_revision.0)?)
 }
 

@@ -3,8 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Result, ensure};
-use console::{Alignment, measure_text_width, pad_str};
-use jiff::Timestamp;
+pub(crate) use kvorum_ctl::screen::{bytes, labeled, printable, relative, table, width};
 use serde::Serialize;
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -34,11 +33,6 @@ pub(crate) fn note(text: impl AsRef<str>) {
     }
 }
 
-/// Replaces control characters, so that text from the cluster cannot drive the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
-}
-
 /// Succeeds only if the user types the cluster's name. `flag` is the alternative for scripts.
 pub(crate) fn confirm(cluster: &str, flag: &str) -> Result<()> {
     ensure!(io::stdin().is_terminal(), "standard input is not a terminal; confirm with {flag}");
@@ -47,47 +41,6 @@ pub(crate) fn confirm(cluster: &str, flag: &str) -> Result<()> {
     io::stdin().read_line(&mut typed)?;
     ensure!(typed.trim() == cluster, "canceled; nothing was changed");
     Ok(())
-}
-
-/// Aligns rows in columns. The first row is the header, and a column without values is left out.
-pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
-    let width = |column: usize| rows.iter().map(|row| measure_text_width(&row[column])).max().unwrap_or(0);
-    let columns = (0..N).filter(|column| rows.iter().skip(1).any(|row| !row[*column].is_empty()));
-    let line = |row: &[String; N]| {
-        let cell = |column: usize| if row[column].is_empty() { "-" } else { &row[column] };
-        let cells =
-            columns.clone().map(|column| pad_str(cell(column), width(column) + 2, Alignment::Left, None));
-        cells.collect::<String>().trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
-}
-
-/// Wraps `text` beside `label`, with a hanging indent.
-pub(crate) fn labeled(label: &str, text: &str, width: usize) -> String {
-    let indent = " ".repeat(measure_text_width(label));
-    let options = textwrap::Options::new(width).initial_indent(label).subsequent_indent(&indent);
-    // Names and URLs stay whole, so that they can be copied.
-    textwrap::fill(
-        &printable(text),
-        options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation),
-    )
-}
-
-pub(crate) fn width() -> usize {
-    console::Term::stdout().size_checked().map_or(100, |(_, columns)| columns.into())
-}
-
-pub(crate) fn bytes(count: i64) -> String {
-    indicatif::BinaryBytes(count.unsigned_abs()).to_string()
-}
-
-/// Formats a time as "5m ago" or "in 89d".
-pub(crate) fn relative(time: Timestamp, now: Timestamp) -> String {
-    let seconds = time.duration_since(now).as_secs().abs();
-    let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')];
-    let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, 's'));
-    let count = seconds / size;
-    if time > now { format!("in {count}{unit}") } else { format!("{count}{unit} ago") }
 }
 
 #[cfg(test)]

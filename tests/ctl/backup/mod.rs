@@ -1,6 +1,7 @@
 //! `kvorumctl backup` with real servers. These tests use a directory; `object_stores` uses S3 and Azure services.
 
 mod archive;
+mod delete;
 mod drill;
 mod fixture;
 mod golden;

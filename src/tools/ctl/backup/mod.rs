@@ -3,7 +3,7 @@
 mod options;
 mod output;
 
-use kvorum_backup::{Archiver, Monitor, PruneOptions};
+use kvorum_backup::{Archiver, DeleteOptions, Monitor, PruneOptions};
 use kvorum_client::Client;
 use kvorum_core::transfer::TransferError;
 use serde::Serialize;
@@ -70,6 +70,21 @@ pub(super) async fn prune(session: Session) -> Result<(), Failure> {
         Ok(output::Pruned::new(pruned, dry_run))
     };
     run(session, 0, output::pruned, work).await
+}
+
+pub(super) async fn delete(session: Session) -> Result<(), Failure> {
+    run(session, 1, output::pruned, async |session| {
+        session.printer()?;
+        let (flags, dry_run) = (&session.flags, session.flags.bool("dry-run"));
+        let name = options::name_arg(flags).filter(|name| !name.is_empty());
+        let name = &name
+            .ok_or_else(|| options::invalid("name the backup; `kvorumctl backup list` shows the names"))?;
+        let (store, scratch_dir) = (options::store(flags)?.open()?, &options::scratch_dir(flags));
+        let request = DeleteOptions { name, force: flags.bool("force"), dry_run, scratch_dir };
+        let (pruned, losses) = kvorum_backup::delete_backup(&store, &request).await?;
+        Ok(output::Pruned { losses, ..output::Pruned::new(pruned, dry_run) })
+    })
+    .await
 }
 
 pub(super) async fn delete_history(session: Session) -> Result<(), Failure> {

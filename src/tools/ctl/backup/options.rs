@@ -83,7 +83,7 @@ pub(super) fn retention(flags: &Flags) -> Result<Option<Retention>> {
     let keep_last = keep_last.ok_or_else(|| out_of_range(flags, "keep-last", "1 or more"))?;
     let keep_within = flags.duration("keep-within");
     if flags.changed("keep-within") && keep_within.is_zero() {
-        return Err(invalid("--keep-within must be positive, such as 168h"));
+        return Err(invalid("--keep-within must be positive, such as 7d"));
     }
     Ok(Some(Retention { schedule: required_schedule(flags)?, keep_last, keep_within }))
 }

@@ -14,6 +14,7 @@ use kvorum_core::transfer::{
 use crate::globals::log_line;
 use crate::print::table;
 use crate::say;
+use crate::screen::printable;
 use crate::terminal::{Unit, progress_bar};
 use crate::text::lossy;
 
@@ -27,11 +28,15 @@ pub(super) struct Pruned {
     pub names: Vec<String>,
     pub dry_run: bool,
     pub unrelated: UnrelatedHistories,
+    /// What `delete --force` overrode.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<String>,
 }
 
 impl Pruned {
     pub(super) fn new(pruned: kvorum_backup::Pruned, dry_run: bool) -> Self {
-        Self { result: pruned.result, names: pruned.names, dry_run, unrelated: pruned.unrelated }
+        let kvorum_backup::Pruned { result, names, unrelated } = pruned;
+        Self { result, names, dry_run, unrelated, losses: Vec::new() }
     }
 }
 
@@ -80,7 +85,11 @@ fn unrelated_warning(unrelated: &UnrelatedHistories) -> String {
 pub(super) fn pruned(pruned: &Pruned) -> String {
     let (verb, state) = if pruned.dry_run { ("Would delete", "to delete") } else { ("Deleted", "deleted") };
     let lines = pruned.names.iter().map(|name| format!("{verb} backup {name}\n"));
-    lines.chain([prune_counts(&pruned.result, state), unrelated_warning(&pruned.unrelated)]).collect()
+    let losses = pruned.losses.iter().map(|loss| format!("Warning: forced, although {}\n", printable(loss)));
+    lines
+        .chain(losses)
+        .chain([prune_counts(&pruned.result, state), unrelated_warning(&pruned.unrelated)])
+        .collect()
 }
 
 fn prune_counts(result: &PruneResult, state: &str) -> String {

@@ -35,13 +35,22 @@ pub(super) fn command() -> Command {
                 text("history", "", "History to prune (default: the one that the schedule wrote last)"),
                 dry_run(),
             ])
-            .flags(retention_flags()),
+            .flags(retention_flags())
+            .exact(),
+        online("delete <NAME>", "Deletes one backup", backup::delete)
+            .flags([dry_run(), switch("force", "Delete it even if recoverable points are lost")])
+            .details(
+                "Refuses if an archive needs the backup as its base, or if it is the newest or the last restorable \
+                 point of its history. It first downloads and checks the backups that take over.",
+            )
+            .exact(),
         online(
             "delete-history ID",
             "Deletes all backups and archive segments of a history",
             backup::delete_history,
         )
-        .flags([dry_run()]),
+        .flags([dry_run()])
+        .exact(),
         online("archive", "Archives changes continuously for point-in-time recovery", backup::archive).flags(
             [
                 text("schedule", "", "Schedule that owns the archive and its base backups"),
@@ -65,7 +74,8 @@ pub(super) fn command() -> Command {
                 ),
             ])
             .flags(scope_flags())
-            .flags(target_flags()),
+            .flags(target_flags())
+            .exact(),
         online("drill", "Restores into a throwaway member and compares it with the cluster", backup::drill)
             .flags([
                 text("schedule", "", "Consider only the backups and archive of this schedule"),
@@ -136,7 +146,7 @@ fn scope_flags() -> [Arg; 2] {
 fn retention_flags() -> [Arg; 2] {
     [
         int("keep-last", 0, "Prune the schedule, but keep this many backups"),
-        duration("keep-within", 0, "Prune the schedule, but keep what restores this period, such as 168h")
+        duration("keep-within", 0, "Prune the schedule, but keep what restores this period, such as 7d")
             .hide_default_value(true),
     ]
 }

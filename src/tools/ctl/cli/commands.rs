@@ -2,7 +2,7 @@
 
 use clap::Arg;
 
-use super::flags::{boolean, duration, int, list, path, switch, text, uint};
+use super::flags::{boolean, go_duration, int, list, path, switch, text, uint};
 use super::{Command, command, completion, extensions, group, online};
 use crate::auth::{self, role, user};
 use crate::concurrency::{elect, lock};
@@ -13,8 +13,8 @@ pub(super) fn root(program: &'static str) -> Command {
 }
 
 pub(super) fn client_root(program: &'static str) -> Command {
-    let sections =
-        [key_value(), maintenance(), concurrency(), authentication(), extensions::all(), utility()];
+    let own = extensions::all().into_iter().map(Command::own).collect();
+    let sections = [key_value(), maintenance(), concurrency(), authentication(), own, utility()];
     group(program, "A command-line client for Kvorum and etcd clusters", sections.into_iter().flatten())
 }
 
@@ -24,10 +24,10 @@ pub(super) fn global_flags() -> Vec<Arg> {
         text("auth-jwt-token", "", "JWT token to authenticate with (instead of --user and --password)"),
         path("cacert", "", "CA bundle that server certificates are verified against"),
         path("cert", "", "Client certificate file"),
-        duration("command-timeout", 5, "Timeout for short commands, excluding the dial timeout"),
+        go_duration("command-timeout", 5, "Timeout for short commands, excluding the dial timeout"),
         path("credential-file", "", "File with a Kvorum service credential (instead of --user)"),
         switch("debug", "Show every flag's value on standard error"),
-        duration("dial-timeout", 2, "Timeout for connecting"),
+        go_duration("dial-timeout", 2, "Timeout for connecting"),
         text("discovery-srv", "", "Domain to query for SRV records of the endpoints").short('d'),
         text("discovery-srv-name", "", "Service name suffix for SRV discovery"),
         list("endpoints", "127.0.0.1:2379", "gRPC endpoints"),
@@ -35,8 +35,8 @@ pub(super) fn global_flags() -> Vec<Arg> {
         boolean("insecure-discovery", true, "Accept SRV records of plain-text endpoints"),
         switch("insecure-skip-tls-verify", "Do not verify server certificates (for tests only)"),
         boolean("insecure-transport", true, "Disable transport security"),
-        duration("keepalive-time", 2, "Time between keepalive pings; at least 10s is used"),
-        duration("keepalive-timeout", 6, "Timeout for a keepalive response"),
+        go_duration("keepalive-time", 2, "Time between keepalive pings; at least 10s is used"),
+        go_duration("keepalive-timeout", 6, "Timeout for a keepalive response"),
         path("key", "", "Client key file"),
         int("max-recv-bytes", 0, "Maximum response size in bytes (0: no limit)"),
         int("max-request-bytes", 0, "Maximum request size in bytes (0: 2 MiB)"),
@@ -46,6 +46,12 @@ pub(super) fn global_flags() -> Vec<Arg> {
         text("user", "", "NAME:PASSWORD to authenticate with, or NAME to be prompted"),
         text("write-out", "simple", "Output format: fields, json, protobuf, simple or table").short('w'),
     ]
+}
+
+/// Returns whether etcdctl has this global or group flag too.
+pub(crate) fn is_etcdctl_flag(name: &str) -> bool {
+    let is_global = global_flags().iter().any(|flag| flag.get_id() == name);
+    name == "cluster" || is_global && !matches!(name, "connect-to" | "credential-file" | "name-servers")
 }
 
 pub(crate) fn get_flags() -> Vec<Arg> {
@@ -138,8 +144,8 @@ fn maintenance() -> Vec<Command> {
             switch("learner", "Add the member as a non-voting learner"),
             text("peer-urls", "", "Peer URLs of the new member, separated by commas"),
         ]),
-        online("remove <MEMBER_ID>", "Removes a member from the cluster", member::remove),
-        online("update <MEMBER_ID>", "Changes the peer URLs of a member", member::update).flags([text(
+        online("remove <ID|NAME>", "Removes a member from the cluster", member::remove),
+        online("update <ID|NAME>", "Changes the peer URLs of a member", member::update).flags([text(
             "peer-urls",
             "",
             "New peer URLs of the member, separated by commas",
@@ -147,7 +153,7 @@ fn maintenance() -> Vec<Command> {
         online("list", "Lists the members of the cluster", member::list)
             .flags([text("consistency", "l", "Linearizable (l) or serializable (s)")])
             .details("Columns: ID, status, name, peer addresses, client addresses, is learner."),
-        online("promote <MEMBER_ID>", "Promotes a learner to a voting member", member::promote),
+        online("promote <ID|NAME>", "Promotes a learner to a voting member", member::promote),
     ];
     let endpoint = [
         online("health", "Checks the health of each endpoint", endpoint::health),
@@ -173,25 +179,42 @@ fn maintenance() -> Vec<Command> {
         group("endpoint", "Prints the health, status or hash of endpoints", endpoint).flags(cluster.clone()),
         group("alarm", "Lists and disarms alarms", alarm),
         online("defrag", "Defragments storage", endpoint::defragment).flags(cluster),
-        online("move-leader <MEMBER_ID>", "Transfers leadership to another member", endpoint::move_leader),
+        online("move-leader <ID|NAME>", "Transfers leadership to another member", endpoint::move_leader),
         group("downgrade", "Prepares an etcd cluster for an older version", downgrade),
         group("snapshot", "Saves, inspects and restores snapshots", snapshots()),
-        command("hashkv <FILE>", "Prints the key-value hash of a snapshot", snapshot::hash_kv)
+        command("hashkv <FILE|DIR>", "Prints the key-value hash of a snapshot", snapshot::hash_kv)
             .flags(revision)
-            .flags([file_lock_timeout()]),
+            .flags(data_dir_flags())
+            .flags([file_lock_timeout()])
+            .own(),
     ]
 }
 
 const IGNORED: &str = "Ignored; accepted for compatibility with etcdutl";
 
 pub(super) fn file_lock_timeout() -> Arg {
-    duration("timeout", 10, IGNORED).hide_default_value(true)
+    go_duration("timeout", 10, IGNORED).hide_default_value(true)
+}
+
+/// For the commands that can read a stopped member's data directory.
+fn data_dir_flags() -> [Arg; 2] {
+    [
+        path("wal-dir", "", "With a data directory: the server's --wal-dir, if it has one"),
+        switch("include-uncommitted", "With a data directory: also apply entries not known to be committed"),
+    ]
 }
 
 fn snapshots() -> Vec<Command> {
     vec![
-        online("save <FILE>", "Saves a snapshot of one endpoint and verifies its checksum", snapshot::save),
-        command("status <FILE>", "Prints the status of a snapshot", snapshot::status)
+        online("save <FILE>", "Saves a snapshot of one endpoint and verifies its checksum", snapshot::save)
+            .flags([path(
+                "data-dir",
+                "",
+                "Read this data directory of a stopped member instead of an endpoint",
+            )])
+            .flags(data_dir_flags()),
+        command("status <FILE|DIR>", "Prints the status of a snapshot or a stopped member", snapshot::status)
+            .flags(data_dir_flags())
             .flags([file_lock_timeout()])
             .details("Columns: hash, revision, total keys, total size, storage version."),
         command("restore <FILE>", "Creates a data directory from a snapshot", snapshot::restore).flags([

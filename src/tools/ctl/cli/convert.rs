@@ -21,7 +21,7 @@ pub(super) fn command() -> Command {
     .details(
         "Fails if the cluster has changed since the conversion. Check all members with --dry-run first.",
     );
-    group("convert", "Manages the in-place conversion from etcd", [undo])
+    group("convert", "Manages the in-place conversion from etcd", [undo.exact()])
 }
 
 fn undo(session: Session) -> Result<(), Failure> {

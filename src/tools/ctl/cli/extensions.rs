@@ -9,11 +9,19 @@ pub(super) fn all() -> Vec<Command> {
         super::backup::command(),
         super::migrate::command(),
         super::convert::command(),
+        status(),
         top(),
         recover(),
         discovery(),
         bench(),
     ]
+}
+
+fn status() -> Command {
+    online("status", "Shows the members, storage, alarms and what to do", crate::status::run).details(
+        "It asks every member, and works without a leader. -w json prints JSON.\n\
+         It exits with 1 if the cluster cannot serve reads, or if an alarm blocks writes.",
+    )
 }
 
 fn top() -> Command {
@@ -26,7 +34,8 @@ fn top() -> Command {
             int("limit", 0, "Rows per table, up to 100 (0: fit the terminal, or else 10)"),
         ])
         .details(
-            "It asks every member, and needs the root role if authentication is on. -w json prints JSON.",
+            "It asks every member, and needs the root role if authentication is on. -w json prints JSON.\n\
+             Press q to quit.",
         )
 }
 
@@ -36,7 +45,8 @@ fn recover() -> Command {
             "inspect <DIR[=WAL_DIR]>...",
             "Shows the log position of each data directory",
             recover::inspect,
-        ),
+        )
+        .details("It verifies every value, and exits with 1 if a directory is damaged."),
         command(
             "plan <DIR[=WAL_DIR]>...",
             "Shows the recovery source and what would be discarded",
@@ -56,7 +66,8 @@ fn recover() -> Command {
             path("source", "", "Same value as for `recover plan`"),
             text("plan", "", "ID of the plan to apply"),
             switch("no-copy", "Do not back up the source directory first"),
-        ]),
+        ])
+        .exact(),
     ];
     group("recover", "Recovers a cluster after quorum loss", subcommands)
         .details("Disaster recovery works offline, on the surviving data directories.")
@@ -88,9 +99,32 @@ fn bench() -> Command {
     let range = command("range <KEY> [RANGE_END]", "Benchmarks reads of a key or range", |session| {
         bench::range(session.discover_endpoints()?)
     });
-    let versus = command("versus-etcd", "Compares three-member Kvorum and etcd clusters", |session| {
-        bench::versus_etcd(&session)
-    });
+    // The flags of `kvorum-bench versus-etcd`. Help and completion work without that program.
+    let versus_flags = [
+        path("etcd", "etcd", "The etcd binary"),
+        path("kvorum", "kvorum", "The kvorum binary"),
+        path("benchmark-tool", "", "The binary of etcd's benchmark tool (default: skip its row)"),
+        path(
+            "out",
+            "",
+            "Markdown file to write; only its 'generated: server' section if it has one. \
+             The chart for NAME.md is NAME.svg (default: standard output)",
+        ),
+        int("rounds", 6, "Number of rounds for timed rows"),
+        int("seconds", 300, "Measuring time of all timed rows; a partial run takes its share"),
+        text("scale", "1", "Factor for the numbers of keys, leases and counted requests, at most 100"),
+        text(
+            "rows",
+            "",
+            "Comma-separated rows to run: put, get, serializable, secure, keepalive, list, update, watch, \
+             baseline, tool, failover, keys, values, or one such as put-100 (default: all)",
+        ),
+        switch("kvorum-only", "Measure Kvorum without etcd"),
+    ];
+    let names = versus_flags.each_ref().map(|flag| flag.get_id().to_string());
+    let about = "Compares three-member Kvorum and etcd clusters; needs the program kvorum-bench";
+    let versus =
+        command("versus-etcd", about, move |session| crate::block_on(bench::versus_etcd(&session, &names)));
     let subcommands = [
         put.flags([
             int("total", 10000, "Total number of requests"),
@@ -106,27 +140,7 @@ fn bench() -> Command {
             switch("keys-only", "Keys without values"),
             switch("count-only", "Return only the key count"),
         ]),
-        versus.flags([
-            path("etcd", "etcd", "The etcd binary"),
-            path("kvorum", "kvorum", "The kvorum binary"),
-            path("benchmark-tool", "", "The binary of etcd's benchmark tool (default: skip its row)"),
-            path(
-                "out",
-                "",
-                "Markdown file to write; only its 'generated: server' section if it has one. \
-                 The chart for NAME.md is NAME.svg (default: standard output)",
-            ),
-            int("rounds", 6, "Number of rounds for timed rows"),
-            int("seconds", 300, "Measuring time of all timed rows; a partial run takes its share"),
-            text("scale", "1", "Factor for the numbers of keys, leases and counted requests, at most 100"),
-            text(
-                "rows",
-                "",
-                "Comma-separated rows to run: put, get, serializable, secure, keepalive, list, update, watch, \
-                 baseline, tool, failover, keys, values, or one such as put-100 (default: all)",
-            ),
-            switch("kvorum-only", "Measure Kvorum without etcd"),
-        ]),
+        versus.flags(versus_flags),
     ];
     group("bench", "Benchmarks a cluster", subcommands).flags([
         int("conns", 1, "Connections"),

@@ -1,6 +1,7 @@
 //! Flag definitions and parsed values, with the value syntax of Go's pflag.
 //!
 //! Booleans accept `--flag=false`, integers accept `0x` prefixes, and durations look like `1m30s`.
+//! The durations of Kvorum's own flags may also start with days, as in `1d12h`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -20,9 +21,32 @@ enum Value {
     Bool(bool),
     Int(i64),
     Uint(u64),
-    Duration(Duration),
+    Duration(Duration, Syntax),
     Text(String),
     List(Vec<String>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Syntax {
+    Go,
+    WithDays,
+}
+
+/// Returns the nanoseconds of a Go duration that may start with days of 24 hours.
+fn parse_with_days(text: &str) -> Result<i64, String> {
+    let invalid = || "expected a duration of at most 290 years, such as 90s, 1h30m or 7d".to_owned();
+    let nanos = |text: &str| GoDuration::parse(text).map(|duration| duration.nanos);
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let total = match text.split_once('d') {
+        None => nanos(text),
+        Some((days, rest)) if is_number(days) && !rest.starts_with(['-', '+']) => {
+            let days = nanos(&format!("{days}h")).and_then(|hours| hours.checked_mul(24));
+            let rest = if rest.is_empty() { Some(0) } else { nanos(rest) };
+            days.zip(rest).and_then(|(days, rest)| days.checked_add(rest))
+        }
+        Some(_) => None,
+    };
+    total.ok_or_else(invalid)
 }
 
 impl Value {
@@ -32,9 +56,12 @@ impl Value {
             Value::Bool(_) => Value::Bool(crate::text::parse_bool(text)?),
             Value::Int(_) => Value::Int(crate::text::parse_int(text, 0)?),
             Value::Uint(_) => Value::Uint(crate::text::parse_uint(text, 0)?),
-            Value::Duration(_) => {
-                let nanos = text.parse::<GoDuration>()?.nanos;
-                Value::Duration(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()))
+            Value::Duration(_, syntax) => {
+                let nanos = match syntax {
+                    Syntax::Go => text.parse::<GoDuration>()?.nanos,
+                    Syntax::WithDays => parse_with_days(text)?,
+                };
+                Value::Duration(Duration::from_nanos(u64::try_from(nanos).unwrap_or_default()), *syntax)
             }
             Value::Text(_) => Value::Text(text.to_owned()),
             Value::List(_) => Value::List(split_list(text)),
@@ -56,7 +83,7 @@ impl fmt::Display for Value {
             Value::Bool(value) => value.fmt(f),
             Value::Int(value) => value.fmt(f),
             Value::Uint(value) => value.fmt(f),
-            Value::Duration(value) => GoDuration::from(*value).fmt(f),
+            Value::Duration(value, _) => GoDuration::from(*value).fmt(f),
             Value::Text(value) => value.fmt(f),
             Value::List(values) => values.join(",").fmt(f),
         }
@@ -117,7 +144,12 @@ pub(super) fn uint(name: &'static str, default: u64, help: &'static str) -> Arg 
 }
 
 pub(super) fn duration(name: &'static str, default_seconds: u64, help: &'static str) -> Arg {
-    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds)), help)
+    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds), Syntax::WithDays), help)
+}
+
+/// Defines a duration flag of etcdctl or etcdutl, which has no days.
+pub(super) fn go_duration(name: &'static str, default_seconds: u64, help: &'static str) -> Arg {
+    flag(name, "DURATION", Value::Duration(Duration::from_secs(default_seconds), Syntax::Go), help)
 }
 
 pub(super) fn text(name: &'static str, default: &str, help: &'static str) -> Arg {
@@ -210,7 +242,7 @@ impl Flags {
     }
 
     pub(crate) fn duration(&self, name: &str) -> Duration {
-        let Some(Value::Duration(value)) = self.values.get(name) else { undefined(name) };
+        let Some(Value::Duration(value, _)) = self.values.get(name) else { undefined(name) };
         *value
     }
 

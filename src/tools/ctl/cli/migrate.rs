@@ -36,7 +36,8 @@ pub(super) fn command() -> Command {
             switch("fence", "Lock the source with a CORRUPT alarm, so that its writers need not stop"),
             duration("timeout", 5, "With --fence: abort if the source is locked for longer without a promotion"),
         ]);
-    let commands = [follow, status, promote].into_iter().chain(switch_commands());
+    let steps = [promote].into_iter().chain(switch_commands()).map(Command::exact);
+    let commands = [follow.exact(), status].into_iter().chain(steps);
     group("migrate", "Migrates a running etcd cluster to Kvorum", commands).details(
         "--endpoints and the other global options address the new Kvorum cluster. The --source- options address \
          etcd. follow and promote only read it, unless you use --fence or the other commands.",

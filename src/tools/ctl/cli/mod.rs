@@ -11,14 +11,15 @@ pub(crate) mod etcdutl;
 mod extensions;
 mod flags;
 mod migrate;
+mod verbs;
 
 use clap::Arg;
 
 use crate::fail::{Exit, Failure};
 use crate::text::lossy;
-use crate::{Session, block_on, print, say};
+use crate::{Session, block_on, diagnosis, print, say};
 
-pub(crate) use commands::{delete_flags, get_flags, put_flags, watch_flags};
+pub(crate) use commands::{delete_flags, get_flags, is_etcdctl_flag, put_flags, watch_flags};
 pub(crate) use flags::Flags;
 
 type Handler = Box<dyn Fn(Session) -> Result<(), Failure>>;
@@ -34,11 +35,25 @@ struct Command {
     flags: Vec<Arg>,
     subcommands: Vec<Command>,
     handler: Option<Handler>,
+    /// etcdctl has no such command.
+    is_own: bool,
+    /// It changes or deletes data, so no abbreviation selects it.
+    is_exact: bool,
 }
 
 fn group(name: &'static str, about: &'static str, subcommands: impl IntoIterator<Item = Command>) -> Command {
     let subcommands = subcommands.into_iter().collect();
-    Command { name, synopsis: "<COMMAND>", about, details: "", flags: Vec::new(), subcommands, handler: None }
+    Command {
+        name,
+        synopsis: "<COMMAND>",
+        about,
+        details: "",
+        flags: Vec::new(),
+        subcommands,
+        handler: None,
+        is_own: false,
+        is_exact: false,
+    }
 }
 
 /// Defines a command from its usage, such as `get <KEY>`.
@@ -57,7 +72,18 @@ fn online(
     about: &'static str,
     run: impl AsyncFn(Session) -> Result<(), Failure> + 'static,
 ) -> Command {
-    command(usage, about, move |session| block_on(run(session.discover_endpoints()?)))
+    command(usage, about, move |session| {
+        let session = session.discover_endpoints()?;
+        let (is_etcdctl, connection) = (session.is_etcdctl(), session.connection.clone());
+        block_on(async {
+            match (run(session).await, connection.get()) {
+                (Err(failure), Some(globals)) if !is_etcdctl => {
+                    Err(diagnosis::explain(failure, globals).await)
+                }
+                (result, _) => result,
+            }
+        })
+    })
 }
 
 impl Command {
@@ -70,15 +96,12 @@ impl Command {
         Command { details, ..self }
     }
 
-    /// Finds a subcommand by its name or by an unambiguous prefix.
-    fn position_of(&self, word: &[u8]) -> Option<usize> {
-        let names = || self.subcommands.iter().map(|command| command.name.as_bytes());
-        // These abbreviations are older than `hashkv`, `backup` and `top`.
-        let is_alias =
-            |name: &[u8]| matches!((word, name), (b"h", b"help") | (b"b", b"bench") | (b"t", b"txn"));
-        let exact = names().position(|name| name == word || is_alias(name));
-        let is_unique = names().filter(|name| name.starts_with(word)).count() == 1;
-        exact.or_else(|| names().position(|name| is_unique && name.starts_with(word)))
+    fn own(self) -> Command {
+        Command { is_own: true, ..self }
+    }
+
+    fn exact(self) -> Command {
+        Command { is_exact: true, ..self }
     }
 }
 
@@ -103,7 +126,7 @@ fn resolve(program: &'static str, line: &[Vec<u8>]) -> Resolved {
         rest: line.to_vec(),
     };
     while let Some(at) = resolved.next_positional()
-        && let Some(index) = resolved.command.position_of(&resolved.rest[at])
+        && let Some(index) = verbs::find(&resolved.command, &lossy(&resolved.rest[at]))
     {
         resolved.rest.remove(at);
         resolved.inherited.append(&mut resolved.command.flags);
@@ -156,7 +179,7 @@ impl Resolved {
             .subcommands(
                 subcommands.iter().map(|command| clap::Command::new(command.name).about(command.about)),
             );
-        // As in etcdctl, an unknown name is an error only at the top level. A group prints its help.
+        // clap reports an unknown name at the top level, and `verbs` reports one in a group.
         if self.path.len() == 1 { parser } else { parser.args(flags::positionals()) }
     }
 
@@ -177,14 +200,22 @@ pub(crate) fn parse(
     environment: crate::globals::Environment,
 ) -> Result<Invocation, Failure> {
     let mut resolved = resolve(program, line);
-    match (Flags::parse(resolved.parser(), &resolved.rest), resolved.command.handler.take()) {
+    if program == "kvorumctl" && resolved.path.len() == 1 && line.iter().any(|word| word == b"--version") {
+        resolved = resolve(program, &[b"version".to_vec()]);
+    }
+    let flags = Flags::parse(resolved.parser(), &resolved.rest);
+    if resolved.command.handler.is_none() && resolved.path.len() > 1 {
+        verbs::check(&resolved, &flags)?;
+    }
+    match (flags, resolved.command.handler.take()) {
         (Err(error), _) if error.use_stderr() => {
             Err(Failure::new(Exit::Failed, error.to_string().trim_start_matches("error: ").trim_end()))
         }
         (Ok(flags), Some(handler)) => {
             let inherited = resolved.inherited.iter().map(|flag| flag.get_id().to_string()).collect();
             let command = resolved.command.name;
-            let session = Session { program, command, flags, inherited, environment, endpoints: Vec::new() };
+            let (endpoints, connection) = Default::default();
+            let session = Session { program, command, flags, inherited, environment, endpoints, connection };
             Ok(Invocation::Run(handler, session))
         }
         _ => Ok(Invocation::Help(resolved.help())),

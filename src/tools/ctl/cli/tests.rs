@@ -22,6 +22,13 @@ fn commands_are_found_after_flags_and_by_prefix() {
         ("endpoint --cluster stat", "status", ""),
         ("endpoint ha", "hashkv", ""),
         ("h get", "help", "get"),
+        ("s sa f", "save", "f"),
+        ("r list", "list", ""),
+        ("t", "txn", ""),
+        ("stat", "status", ""),
+        ("back li", "list", ""),
+        ("backup delete x", "delete", "x"),
+        ("--version", "version", ""),
         ("put - -- -- -v", "put", "- -- -v"),
     ] {
         let session = session(line);
@@ -45,6 +52,18 @@ fn flags_use_pflag_syntax() {
 }
 
 #[test]
+fn only_own_durations_have_days() {
+    let parse = |line: String| match parse_line(&line) {
+        Ok(Invocation::Run(_, session)) => Some(session.flags.duration("keep-within").as_secs() / 3600),
+        _ => None,
+    };
+    let hours = |text: &str| parse(format!("backup prune --keep-within={text}"));
+    assert_eq!(["7d", "1d12h", "0.5d", "36h"].map(hours), [168, 36, 12, 36].map(Some));
+    assert_eq!(["d", "7", "1h2d", "1d2d", "-1d", "1d-1h", "1d1", "999999d"].map(hours), [None; 8]);
+    assert!(parse_line("get a --dial-timeout=1d").is_err());
+}
+
+#[test]
 fn lists_append_across_the_command_name() {
     let flags = session("--endpoints a,b get --endpoints \"c,d\"").flags;
     assert_eq!(flags.list("endpoints"), ["a", "b", "c,d"]);
@@ -65,6 +84,15 @@ fn usage_errors_name_the_mistake() {
         ("comp 1", "'compaction'"),
         ("get --prefx", "'--prefix'"),
         ("get --limit=x", "'x' for '--limit"),
+        ("member rm 1f", "unknown command \"rm\" for \"kvorumctl member\"; did you mean remove?"),
+        ("backup create --name=x", "did you mean save?"),
+        ("backup --store=file:///x", "needs a command: save, list"),
+        ("backup \x1b[2J", "\"\\u{1b}[2J\""),
+        ("backup delete-h x", "did you mean delete or delete-history?"),
+        ("backup pr", "did you mean prune?"),
+        ("recover a", "did you mean apply?"),
+        ("convert u", "did you mean undo?"),
+        ("migrate fail", "did you mean failover?"),
     ] {
         let failure = parse_line(line).err().unwrap();
         assert!(failure.exit == Exit::Failed && failure.text.contains(expected), "{line}: {failure:?}");
@@ -85,7 +113,7 @@ fn every_command_has_help() {
         }
     }
     check("", &commands::root("kvorumctl"));
-    for line in ["", "member", "member nosuch", "-h get"] {
+    for line in ["", "member", "backup -h", "-h get"] {
         assert!(matches!(parse_line(line), Ok(Invocation::Help(_))), "{line}");
     }
 }

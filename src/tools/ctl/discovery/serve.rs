@@ -37,6 +37,7 @@ struct Service {
 
 /// Serves until it is told to stop.
 pub(crate) async fn serve(session: Session) -> Result<(), Failure> {
+    let [] = session.text_args("discovery serve takes no arguments; use --listen, --data-dir and --token")?;
     let folder = PathBuf::from(session.flags.text("data-dir"));
     let listen = session.flags.text("listen").to_owned();
     let advertise = session.flags.text("advertise-url").trim_end_matches('/').to_owned();

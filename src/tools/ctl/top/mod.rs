@@ -3,6 +3,7 @@
 //! `members` asks each member for its traffic, and `scan` asks one of them for the prefixes. `report` merges the
 //! responses, and `screen` lays them out.
 
+mod keyboard;
 mod members;
 mod report;
 mod scan;
@@ -14,11 +15,13 @@ use std::time::Duration;
 use kvorum_proto::kvorumpb::PrefixesRequest;
 use tokio::time::{Instant, sleep_until};
 
+use self::keyboard::Keyboard;
 use self::members::Members;
 use self::report::Report;
 use self::scan::Scanner;
 use crate::cli::Flags;
 use crate::fail::{Exit, Failure};
+use crate::globals::Globals;
 use crate::print::Format;
 use crate::{Session, print, text};
 
@@ -77,8 +80,23 @@ pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
             format!("top has no --write-out={format}; use simple or json"),
         ));
     }
-    let mut members =
-        Members::list(globals.connect().await?, session.flags.duration("command-timeout")).await?;
+    let reports =
+        print_reports(&globals, session.flags.duration("command-timeout"), &options, printer.format);
+    let keyboard = if options.is_once { None } else { Keyboard::open()? };
+    let Some(mut keyboard) = keyboard else { return reports.await };
+    tokio::select! {
+        result = reports => result,
+        () = keyboard.wait_for_quit() => Ok(()),
+    }
+}
+
+async fn print_reports(
+    globals: &Globals,
+    timeout: Duration,
+    options: &Options,
+    format: Format,
+) -> Result<(), Failure> {
+    let mut members = Members::list(globals.connect().await?, timeout).await?;
     let mut scanner = Scanner::new(options.prefixes.clone(), globals.transfer_timeout);
     loop {
         let next = Instant::now() + options.interval;
@@ -86,7 +104,7 @@ pub(super) async fn run(mut session: Session) -> Result<(), Failure> {
         let sizes = scanner.refresh(&samples, (!options.is_once).then_some(SCAN_PATIENCE)).await;
         let report = Report::new(jiff::Timestamp::now(), &samples, sizes);
         let is_complete = report.complete;
-        print(render(report, &options, printer.format))?;
+        print(render(report, options, format))?;
         if options.is_once {
             return if is_complete { Ok(()) } else { Err(Failure::failed("the report is incomplete")) };
         }

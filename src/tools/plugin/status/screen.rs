@@ -1,22 +1,18 @@
-//! Lays out a [`Summary`] as text. Color only repeats what the words say.
+//! Fills the status screen of `kvorum_ctl::screen` from a [`Summary`].
 
 use console::{Style, style};
 use jiff::Timestamp;
 use kvorum_api::SwitchMode;
 use kvorum_api::{MemberHealth, MemberRole, MemberState, Phase, RecoverableWindow};
+use kvorum_ctl::screen::{NO_ACTION, Screen, expiry, storage};
 
 use super::summary::{Backups, Drill, Member, Summary};
-use crate::output::{self, bytes, labeled, relative};
+use crate::output::{self, bytes, relative};
 use crate::restore::describe_point;
 
-const NO_ACTION: &str = "No action needed.";
-const BAR_CELLS: usize = 20;
 const GAPS_SHOWN: usize = 2;
 
 pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String {
-    let field = |label: &str, color: Style, text: &str| {
-        labeled(&format!("{:11}", color.apply_to(label)), text, width)
-    };
     let window = summary.backups.as_ref().and_then(|backups| backups.recoverable_window.as_ref());
     let auth = match summary.auth_enabled {
         Some(true) => "on",
@@ -35,21 +31,16 @@ pub(crate) fn render(summary: &Summary, now: Timestamp, width: usize) -> String 
         ("Gaps", window.and_then(gaps)),
         ("Drill", summary.backups.as_ref().and_then(|found| drills(&found.drills, now))),
     ];
-    let facts = facts.into_iter().filter_map(|(label, text)| Some(field(label, Style::new().dim(), &text?)));
-    let mut rows = vec![
-        ["MEMBER", "ROLE", "STATE", "LAG", "SIZE", "ZONE", "NODE"].map(|name| style(name).dim().to_string()),
-    ];
-    rows.extend(summary.members.iter().map(|member| row(member, summary.leader.is_some(), now)));
-    let mut notes =
-        Vec::from_iter(summary.operation.iter().map(|text| field("Operation", Style::new().cyan(), text)));
-    notes.extend(summary.warnings.iter().map(|text| field("Warning", Style::new().yellow(), text)));
-    notes.extend(summary.action.iter().map(|text| field("Action", Style::new().red().bold(), text)));
-    if notes.is_empty() {
-        notes.push(NO_ACTION.to_owned());
-    }
-    let blocks =
-        [vec![title(summary)], facts.collect(), output::table(&rows), notes].map(|lines| lines.join("\n"));
-    Vec::from_iter(blocks.into_iter().filter(|block| !block.is_empty())).join("\n\n")
+    let screen = Screen {
+        title: title(summary),
+        facts: &facts,
+        columns: ["MEMBER", "ROLE", "STATE", "LAG", "SIZE", "ZONE", "NODE"],
+        members: summary.members.iter().map(|member| row(member, summary.leader.is_some(), now)).collect(),
+        operation: summary.operation.as_deref(),
+        warnings: &summary.warnings,
+        action: summary.action.as_deref(),
+    };
+    screen.render(width)
 }
 
 /// Drops the last warnings until the text fits `height`. They follow the members but precede the action.
@@ -84,29 +75,15 @@ fn title(summary: &Summary) -> String {
     parts.join(", ")
 }
 
-fn storage(size: i64, quota: Option<i64>) -> String {
-    let Some(quota) = quota.filter(|quota| *quota > 0) else { return bytes(size) };
-    let share = size as f64 / quota as f64;
-    let bar = "#".repeat((share.min(1.0) * BAR_CELLS as f64).round() as usize);
-    format!(
-        "[{bar:.<BAR_CELLS$}] {} of {} quota ({:.0}%)",
-        bytes(size),
-        bytes(quota),
-        (share * 100.0).floor()
-    )
-}
-
 fn certificates(summary: &Summary, now: Timestamp) -> String {
-    let expiry = |time: Timestamp| {
-        format!("{} {}", if time > now { "expires" } else { "EXPIRED" }, relative(time, now))
-    };
     let first = summary.certificates.iter().min_by_key(|certificate| certificate.not_after.0);
     let ca = summary.certificates.iter().map(|certificate| certificate.ca_not_after.0).min();
     match first.zip(ca) {
         Some((first, ca)) => {
-            format!("{} certificate {}, CA {}", first.name, expiry(first.not_after.0), expiry(ca))
+            format!("{} certificate {}, CA {}", first.name, expiry(first.not_after.0, now), expiry(ca, now))
         }
-        None => "no valid certificate".to_owned(),
+        None if summary.tls_enabled => "no valid certificate".to_owned(),
+        None => "off".to_owned(),
     }
 }
 
@@ -240,6 +217,19 @@ mod tests {
             text.lines().count() == 4 && text.starts_with("prod/db") && text.ends_with(NO_ACTION),
             "{text}"
         );
+    }
+
+    #[test]
+    fn only_a_cluster_with_tls_can_lack_a_certificate() {
+        for (spec, expected) in
+            [("{}", "TLS        off\n"), ("{tls: {}}", "TLS        no valid certificate\n")]
+        {
+            let mut cluster = fixture::cluster();
+            cluster.spec = serde_yaml::from_str(spec).unwrap();
+            cluster.status.as_mut().unwrap().tls = None;
+            let text = screen(&Summary::new(&cluster, &[]));
+            assert!(text.contains(expected), "{text}");
+        }
     }
 
     #[test]

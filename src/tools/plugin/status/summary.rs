@@ -28,6 +28,8 @@ pub(crate) struct Summary {
     pub endpoints: Vec<String>,
     pub size_bytes: Option<i64>,
     pub quota_bytes: Option<i64>,
+    /// Whether `spec.tls` is set.
+    pub tls_enabled: bool,
     pub certificates: Vec<CertificateStatus>,
     /// Whether `spec.auth` is enforced. `None` if it is not set.
     pub auth_enabled: Option<bool>,
@@ -123,6 +125,7 @@ impl Summary {
                 .filter_map(quota)
                 .min()
                 .or(storage.map(|storage| storage.quota_bytes)),
+            tls_enabled: cluster.spec.tls.is_some(),
             certificates: status.tls.unwrap_or_default().certificates,
             auth_enabled: cluster.spec.auth.as_ref().map(|_| status.auth.is_some_and(|auth| auth.enabled)),
             switch: status.migration.as_ref().and_then(|migration| migration.switch.clone()),

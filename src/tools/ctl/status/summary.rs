@@ -1,0 +1,434 @@
+//! Decides what a survey means. [`Summary`] is also the format of `-w json`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::{SignedDuration, Timestamp};
+use kvorum_client::{MemberState, ServerState, StandbyPhase};
+use kvorum_core::types::MemberId;
+use serde::Serialize;
+
+use super::survey::{Probe, Survey};
+use crate::screen;
+
+/// The members are asked at slightly different times, so a busy one always seems a little behind.
+const IN_SYNC_LAG_MAX: u64 = 1000;
+const QUOTA_WARNING_PERCENT: i64 = 80;
+const EXPIRY_WARNING: SignedDuration = SignedDuration::from_hours(14 * 24);
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Summary {
+    pub cluster_id: Option<String>,
+    pub phase: Phase,
+    pub leader: Option<String>,
+    pub versions: BTreeSet<String>,
+    pub endpoints: Vec<String>,
+    pub size_bytes: Option<i64>,
+    pub quota_bytes: Option<i64>,
+    /// `None` if no member reported them.
+    pub alarms: Option<BTreeSet<Alarm>>,
+    pub auth_enabled: Option<bool>,
+    pub client_tls: Option<bool>,
+    pub peer_tls: Option<bool>,
+    /// When the first certificate or CA of a member expires.
+    pub certificate_expiry: Option<Timestamp>,
+    pub feature_level: Option<u32>,
+    /// The highest level that the releases of all responding members support.
+    pub supported_feature_level: Option<u32>,
+    pub members: Vec<Member>,
+    pub operation: Option<String>,
+    pub warnings: Vec<String>,
+    pub action: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) enum Phase {
+    Running,
+    /// It serves, but a member does not.
+    Degraded,
+    /// An alarm blocks writes.
+    ReadOnly,
+    Unavailable,
+    /// No endpoint responds, so nothing is known.
+    #[default]
+    Unreachable,
+}
+
+impl Phase {
+    /// Returns the error of a cluster that cannot serve.
+    pub(super) fn failure(self) -> Option<&'static str> {
+        match self {
+            Phase::Running | Phase::Degraded => None,
+            Phase::ReadOnly => Some("an alarm blocks writes"),
+            Phase::Unavailable => Some("the cluster cannot serve requests"),
+            Phase::Unreachable => Some("no endpoint returned a status"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Alarm {
+    pub alarm: String,
+    pub member: String,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Member {
+    /// The ID if the name is not known.
+    pub name: String,
+    pub id: String,
+    pub role: Role,
+    pub state: State,
+    /// Why it is not in sync.
+    pub message: Option<String>,
+    /// Log entries that the most advanced member has applied and this one has not.
+    pub lag: Option<u64>,
+    pub size_bytes: Option<i64>,
+    pub endpoint: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) enum Role {
+    Leader,
+    #[default]
+    Voter,
+    Learner,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) enum State {
+    InSync,
+    CatchingUp,
+    /// A peer is connected to it, but this client is not.
+    SeenByPeers,
+    NoLeader,
+    Unhealthy,
+    NotStarted,
+    #[default]
+    Unreachable,
+}
+
+impl State {
+    pub(super) fn is_ready(self) -> bool {
+        matches!(self, State::InSync | State::SeenByPeers)
+    }
+
+    fn is_down(self) -> bool {
+        matches!(self, State::Unhealthy | State::NotStarted | State::Unreachable)
+    }
+}
+
+/// A member as the list or its peers describe it.
+#[derive(Default)]
+struct Listed {
+    name: String,
+    is_learner: bool,
+    client_urls: Vec<String>,
+    peer_urls: Vec<String>,
+}
+
+impl Summary {
+    pub(super) fn new(survey: &Survey, now: Timestamp) -> Summary {
+        let is_own = |probe: &&Probe| probe.problem.is_none() && !is_foreign(survey, probe);
+        let probes = Vec::from_iter(survey.probes.iter().filter(is_own));
+        let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
+        let listed = list_members(survey, &probes);
+        let leader = probes.iter().filter_map(|probe| Some((term(probe), probe.leader_id()?))).max();
+        let leader = leader.map(|(_, id)| id);
+        let members = listed.iter().map(|(id, member)| judge(survey, &probes, id, member, leader.as_ref()));
+        let mut members = Vec::from_iter(members);
+        members.sort_by(|left, right| left.name.cmp(&right.name));
+        let name_of = |id: &String| {
+            members.iter().find(|member| member.id == *id).map_or(id, |member| &member.name).clone()
+        };
+        let mut peer_urls = listed.values().flat_map(|member| &member.peer_urls).peekable();
+        let is_secure = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
+        let expiries = probes.iter().flat_map(|probe| probe.gauges(CERTIFICATE_EXPIRY));
+        let mut summary = Summary {
+            cluster_id: survey.cluster_id.clone(),
+            leader: leader.as_ref().map(name_of),
+            versions: probes.iter().filter_map(|probe| version(probe)).collect(),
+            endpoints: survey
+                .probes
+                .iter()
+                .filter(|probe| probe.is_given)
+                .map(|probe| probe.url.clone())
+                .collect(),
+            size_bytes: probes.iter().filter_map(|probe| size(probe)).max(),
+            quota_bytes: probes.iter().filter_map(|probe| quota(probe)).min(),
+            alarms: alarms(&probes, name_of),
+            auth_enabled: survey
+                .probes
+                .iter()
+                .filter(|probe| !is_foreign(survey, probe))
+                .find_map(|probe| probe.auth_enabled),
+            client_tls: (!probes.is_empty()).then(|| probes.iter().all(|probe| probe.uses_tls)),
+            peer_tls: peer_urls.peek().is_some().then(|| peer_urls.all(is_secure)),
+            certificate_expiry: expiries.min().and_then(|seconds| Timestamp::from_second(seconds).ok()),
+            feature_level: states().filter_map(|state| Some(state.feature_level?.0)).max(),
+            supported_feature_level: states().map(|state| state.member_levels.supported.0).min(),
+            operation: states().find_map(import),
+            members,
+            ..Summary::default()
+        };
+        summary.phase = summary.decide_phase(&probes);
+        summary.warnings = summary.list_warnings(survey, &probes, now);
+        summary.action = summary.choose_action(survey);
+        summary
+    }
+
+    fn has_alarm(&self, name: &str) -> bool {
+        self.alarms.iter().flatten().any(|raised| raised.alarm == name)
+    }
+
+    fn decide_phase(&self, probes: &[&Probe]) -> Phase {
+        let serves = probes.iter().any(|probe| probe.read == Some(Ok(())));
+        if probes.is_empty() {
+            Phase::Unreachable
+        } else if !serves || self.has_alarm("CORRUPT") {
+            Phase::Unavailable
+        } else if self.has_alarm("NOSPACE") {
+            Phase::ReadOnly
+        } else if self.members.iter().all(|member| member.state.is_ready()) {
+            Phase::Running
+        } else {
+            Phase::Degraded
+        }
+    }
+
+    fn list_warnings(&self, survey: &Survey, probes: &[&Probe], now: Timestamp) -> Vec<String> {
+        let members = self.members.iter();
+        let mut warnings = Vec::from_iter(
+            members.filter_map(|member| Some(format!("{}: {}", member.name, member.message.as_ref()?))),
+        );
+        for probe in survey.probes.iter().filter(|probe| probe.is_given) {
+            let is_listed = self.members.iter().any(|member| member.endpoint.as_ref() == Some(&probe.url));
+            let problem = match (&probe.problem, &probe.state) {
+                _ if is_foreign(survey, probe) => "belongs to another cluster".to_owned(),
+                _ if is_listed => continue,
+                (Some(problem), _) => problem.clone(),
+                (None, Some(state)) if !is_running(state) => format!("is not serving: {}", state.summary()),
+                (None, _) => continue,
+            };
+            warnings.push(format!("{} {problem}", probe.url));
+        }
+        if probes.iter().any(|probe| probe.is_denied) {
+            warnings.push(match &survey.login_error {
+                Some(error) => format!("Names and alarms may be missing, because the login failed: {error}"),
+                None => "Names and alarms may be missing. Pass --user or a client certificate.".to_owned(),
+            });
+        }
+        let usage =
+            self.size_bytes.zip(self.quota_bytes).map(|(size, quota)| size.saturating_mul(100) / quota);
+        if usage.is_some_and(|percent| percent >= QUOTA_WARNING_PERCENT) && !self.has_alarm("NOSPACE") {
+            warnings.push(
+                "Writes stop at the quota. Compact, delete keys or raise --quota-backend-bytes.".to_owned(),
+            );
+        }
+        if let Some(time) = self.certificate_expiry.filter(|time| time.duration_since(now) < EXPIRY_WARNING) {
+            warnings.push(format!("A member's certificate or CA {}. Renew it.", screen::expiry(time, now)));
+        }
+        let compared = probes.iter().filter_map(|probe| probe.state.as_ref()?.compared.as_ref());
+        let difference = compared.map(|compared| &compared.detail).find(|detail| !detail.is_empty());
+        warnings.extend(difference.map(|detail| format!("The members' data differs: {detail}")));
+        warnings
+    }
+
+    fn choose_action(&self, survey: &Survey) -> Option<String> {
+        let voters = || self.members.iter().filter(|member| member.role != Role::Learner);
+        let down =
+            Vec::from_iter(voters().filter(|member| member.state.is_down()).map(|member| &*member.name));
+        let (quorum, up) = (voters().count() / 2 + 1, voters().count() - down.len());
+        let down = down.join(", ");
+        Some(match self.phase {
+            Phase::Unreachable if survey.probes.iter().any(|probe| probe.is_denied) => {
+                "Pass --user or a client certificate.".to_owned()
+            }
+            Phase::Unreachable => {
+                "Check --endpoints and the TLS flags, and that the members are running.".to_owned()
+            }
+            _ if self.has_alarm("CORRUPT") => {
+                "Replace the member that the CORRUPT alarm names (docs/operations/data-differ.md).".to_owned()
+            }
+            _ if self.leader.is_none() && up < quorum && up > 0 => format!(
+                "A leader needs {quorum} voters. Start {} of: {down}. If they are lost for good, stop the others and \
+                 run `kvorumctl recover plan` (docs/recovery.md).",
+                quorum - up
+            ),
+            _ if self.leader.is_none() && up > 0 => {
+                "Enough voters are running to elect a leader. If this lasts, \
+                 check the network and TLS between their peer URLs."
+                    .to_owned()
+            }
+            _ if self.has_alarm("NOSPACE") => {
+                "Free space, then run `kvorumctl alarm disarm` (docs/operations/disk-full.md).".to_owned()
+            }
+            Phase::Unavailable if self.operation.is_some() => {
+                "Finish the restore, or see `kvorumctl migrate status`.".to_owned()
+            }
+            Phase::Unavailable => "Fix the causes above, and read the members' logs.".to_owned(),
+            _ if down.is_empty() => return None,
+            _ => format!(
+                "Start or replace {down}. Further failures that the cluster survives: {}.",
+                up.saturating_sub(quorum)
+            ),
+        })
+    }
+}
+
+const CERTIFICATE_EXPIRY: &str = "kvorum_tls_certificate_expiry_timestamp_seconds";
+
+fn is_foreign(survey: &Survey, probe: &Probe) -> bool {
+    probe.cluster_id().is_some_and(|id| Some(id) != survey.cluster_id)
+}
+
+fn is_running(state: &MemberState) -> bool {
+    matches!(state.state, ServerState::Voter | ServerState::Learner)
+}
+
+/// Without a member list, falls back to the Raft configuration and to the peers that a member waits for.
+fn list_members(survey: &Survey, probes: &[&Probe]) -> BTreeMap<String, Listed> {
+    let mut members = BTreeMap::<String, Listed>::new();
+    if let Some(list) = &survey.list {
+        for member in list.iter().cloned() {
+            let (name, is_learner) = (member.name, member.is_learner);
+            let listed =
+                Listed { name, is_learner, client_urls: member.client_ur_ls, peer_urls: member.peer_ur_ls };
+            members.insert(MemberId(member.id).to_string(), listed);
+        }
+        return members;
+    }
+    let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
+    if let Some(config) = states().map(|state| &state.position.config).max_by_key(|config| config.index) {
+        members.extend(config.voters.iter().map(|id| (id.clone(), Listed::default())));
+        members.extend(
+            config.learners.iter().map(|id| (id.clone(), Listed { is_learner: true, ..Listed::default() })),
+        );
+    }
+    for peer in states().flat_map(|state| &state.waiting_for) {
+        if let Some(member) = members.get_mut(&peer.member) {
+            (member.name, member.peer_urls) = (peer.name.clone(), peer.peer_urls.clone());
+        }
+    }
+    members
+}
+
+fn judge(
+    survey: &Survey,
+    probes: &[&Probe],
+    id: &String,
+    listed: &Listed,
+    leader: Option<&String>,
+) -> Member {
+    let probe = probes.iter().find(|probe| probe.member_id().as_ref() == Some(id));
+    let newest = probes.iter().filter_map(|probe| applied(probe)).max().unwrap_or_default();
+    let lag = probe.and_then(|probe| applied(probe)).map(|index| newest - index);
+    let (state, message) = match probe {
+        Some(probe) => judge_response(probe, lag),
+        None => judge_silence(survey, probes, id, listed),
+    };
+    Member {
+        name: if listed.name.is_empty() { id.clone() } else { listed.name.clone() },
+        id: id.clone(),
+        role: match listed.is_learner {
+            _ if leader == Some(id) => Role::Leader,
+            true => Role::Learner,
+            false => Role::Voter,
+        },
+        state,
+        message,
+        lag,
+        size_bytes: probe.and_then(|probe| size(probe)),
+        endpoint: probe.map(|probe| &probe.url).or(listed.client_urls.first()).cloned(),
+    }
+}
+
+fn judge_response(probe: &Probe, lag: Option<u64>) -> (State, Option<String>) {
+    match (&probe.state, &probe.read) {
+        (Some(state), _) if !is_running(state) => (State::Unhealthy, Some(state.summary())),
+        _ if probe.leader_id().is_none() => (State::NoLeader, None),
+        _ if lag > Some(IN_SYNC_LAG_MAX) => (State::CatchingUp, None),
+        // A standby refuses reads by design.
+        (state, Some(Err(error))) if state.as_ref().and_then(import).is_none() => {
+            (State::Unhealthy, Some(format!("a read failed: {error}")))
+        }
+        _ => (State::InSync, None),
+    }
+}
+
+/// Judges a member that this client did not reach by what its peers report.
+fn judge_silence(
+    survey: &Survey,
+    probes: &[&Probe],
+    id: &String,
+    listed: &Listed,
+) -> (State, Option<String>) {
+    let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
+    let problem = survey.probes.iter().find(|probe| listed.client_urls.contains(&probe.url)).map(|probe| {
+        format!("{} {}", probe.url, probe.problem.as_deref().unwrap_or("leads to another member"))
+    });
+    if let Some(peer) = states().flat_map(|state| &state.waiting_for).find(|peer| peer.member == *id) {
+        return (State::Unreachable, problem.or_else(|| Some(peer.because.clone())));
+    }
+    if states().flat_map(|state| &state.links).any(|link| link.member == *id && link.up) {
+        return (State::SeenByPeers, problem);
+    }
+    match survey.list.is_some() && listed.name.is_empty() {
+        true => (
+            State::NotStarted,
+            Some(format!("was added with {} but never started", listed.peer_urls.join(","))),
+        ),
+        false => (State::Unreachable, problem),
+    }
+}
+
+fn term(probe: &Probe) -> Option<u64> {
+    probe
+        .status
+        .as_ref()
+        .map(|status| status.raft_term)
+        .or(probe.state.as_ref().map(|state| state.position.term))
+}
+
+fn applied(probe: &Probe) -> Option<u64> {
+    let from_state =
+        probe.state.as_ref().filter(|state| is_running(state)).map(|state| state.position.applied);
+    probe.status.as_ref().map(|status| status.raft_applied_index).or(from_state)
+}
+
+/// Returns the size that counts against the quota. For etcd, that includes free pages.
+fn size(probe: &Probe) -> Option<i64> {
+    match (&probe.status, &probe.state) {
+        (Some(status), None) => Some(status.db_size),
+        (Some(status), Some(_)) => Some(status.db_size_in_use),
+        (None, _) => applied(probe).and(probe.gauges("etcd_mvcc_db_total_size_in_use_in_bytes").next()),
+    }
+}
+
+fn quota(probe: &Probe) -> Option<i64> {
+    let reported = probe.status.iter().map(|status| status.db_size_quota);
+    reported.chain(probe.gauges("etcd_server_quota_backend_bytes")).find(|quota| *quota > 0)
+}
+
+fn version(probe: &Probe) -> Option<String> {
+    let own = probe.state.as_ref().map(|state| format!("Kvorum {}", state.version));
+    own.or_else(|| Some(format!("etcd {}", probe.status.as_ref()?.version)))
+}
+
+fn import(state: &MemberState) -> Option<String> {
+    let standby = state.standby.as_ref().filter(|standby| standby.phase != StandbyPhase::Promoted)?;
+    let phase = format!("{:?}", standby.phase).to_lowercase();
+    Some(format!("Standby for a restore or migration: {phase}, at revision {}", standby.revision))
+}
+
+/// Reads the alarms from the newest status, because listing them needs a quorum.
+fn alarms(probes: &[&Probe], name_of: impl Fn(&String) -> String) -> Option<BTreeSet<Alarm>> {
+    let statuses = probes.iter().filter_map(|probe| probe.status.as_ref());
+    let parse = |error: &String| {
+        let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
+        let id = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or_default();
+        Some(Alarm { alarm: field("alarm:")?.to_owned(), member: name_of(&MemberId(id).to_string()) })
+    };
+    Some(statuses.max_by_key(|status| status.raft_applied_index)?.errors.iter().filter_map(parse).collect())
+}

@@ -1,0 +1,133 @@
+//! Summaries of surveys that are hard to cause on real members. `tests/ctl/status.rs` covers the rest.
+
+use kvorum_client::{Link, MemberState, ServerState};
+use kvorum_proto::etcdserverpb as pb;
+
+use super::summary::{Phase, State, Summary};
+use super::survey::{Probe, Survey};
+use super::view;
+
+const NOW: &str = "2026-03-01T12:00:00Z";
+
+/// Three healthy members, of which the first leads.
+fn survey() -> Survey {
+    let url = |id: u64| format!("http://m{id}:2379");
+    let member = |id| pb::Member {
+        id,
+        name: format!("m{id}"),
+        client_ur_ls: vec![url(id)],
+        peer_ur_ls: vec![format!("http://m{id}:2380")],
+        ..Default::default()
+    };
+    let probe = |id| Probe {
+        url: url(id),
+        is_given: id == 1,
+        state: Some(MemberState { version: "1.2.3".into(), state: ServerState::Voter, ..Default::default() }),
+        status: Some(pb::StatusResponse {
+            header: Some(pb::ResponseHeader { cluster_id: 0xc, member_id: id, ..Default::default() }),
+            leader: 1,
+            raft_applied_index: 5000 - id,
+            db_size_in_use: 512 << 20,
+            db_size_quota: 2 << 30,
+            ..Default::default()
+        }),
+        read: Some(Ok(())),
+        auth_enabled: Some(false),
+        ..Probe::default()
+    };
+    let (probes, list) = ([1, 2, 3].map(probe).into(), Some([1, 2, 3].map(member).into()));
+    Survey { probes, list, cluster_id: Some("c".into()), login_error: None }
+}
+
+fn summarize(change: impl FnOnce(&mut Survey)) -> Summary {
+    let mut survey = survey();
+    change(&mut survey);
+    Summary::new(&survey, NOW.parse().unwrap())
+}
+
+fn status(survey: &mut Survey, member: usize) -> &mut pb::StatusResponse {
+    survey.probes[member].status.as_mut().unwrap()
+}
+
+fn screen(summary: &Summary) -> String {
+    console::strip_ansi_codes(&view::render(summary, NOW.parse().unwrap(), 100)).into_owned()
+}
+
+#[test]
+fn a_healthy_cluster_needs_no_action() {
+    let expected = "\
+Cluster c: Running, 3/3 members ready, Kvorum 1.2.3
+
+Endpoint   http://m1:2379
+Storage    [#####...............] 512.00 MiB of 2.00 GiB quota (25%)
+Alarms     none
+TLS        off
+Auth       off
+
+MEMBER  ID  ROLE      STATE    LAG  SIZE        ENDPOINT
+m1      1   leader    in sync  0    512.00 MiB  http://m1:2379
+m2      2   follower  in sync  1    512.00 MiB  http://m2:2379
+m3      3   follower  in sync  2    512.00 MiB  http://m3:2379
+
+No action needed.";
+    assert_eq!(screen(&summarize(|_| {})), expected);
+}
+
+#[test]
+fn a_lagging_member_degrades_the_cluster() {
+    let summary = summarize(|survey| status(survey, 2).raft_applied_index = 10);
+    assert_eq!((summary.phase, summary.members[2].state), (Phase::Degraded, State::CatchingUp));
+}
+
+#[test]
+fn a_member_that_only_this_client_cannot_reach_is_not_down() {
+    let summary = summarize(|survey| {
+        survey.probes[2] = Probe { url: survey.probes[2].url.clone(), ..survey.probes[0].clone() };
+        survey.probes[2].is_given = false;
+        survey.probes[0].state.as_mut().unwrap().links =
+            vec![Link { member: "3".into(), up: true, ..Link::default() }];
+    });
+    assert_eq!(
+        (summary.phase, summary.members[2].state, summary.action),
+        (Phase::Running, State::SeenByPeers, None)
+    );
+    assert_eq!(summary.warnings, ["m3: http://m3:2379 leads to another member"]);
+}
+
+#[test]
+fn another_cluster_does_not_count() {
+    let summary = summarize(|survey| {
+        status(survey, 1).header.as_mut().unwrap().cluster_id = 0xd;
+        survey.probes[1].is_given = true;
+    });
+    assert_eq!((summary.phase, summary.members[1].state), (Phase::Degraded, State::Unreachable));
+    assert!(summary.warnings.contains(&"http://m2:2379 belongs to another cluster".to_owned()));
+}
+
+#[test]
+fn a_full_store_and_an_expiring_certificate_warn() {
+    let summary = summarize(|survey| {
+        status(survey, 0).db_size_in_use = 1900 << 20;
+        survey.probes[1].metrics =
+            "kvorum_tls_certificate_expiry_timestamp_seconds{file=\"a b\"} 1772625600\n".into();
+    });
+    assert!(
+        summary.warnings[0].contains("quota") && summary.warnings[1].contains("expires in 3d"),
+        "{summary:?}"
+    );
+    assert_eq!(summary.phase.failure(), None);
+}
+
+#[test]
+fn a_corrupt_alarm_names_its_member_and_fails() {
+    let summary = summarize(|survey| status(survey, 0).errors = vec!["memberID:2 alarm:CORRUPT ".into()]);
+    assert!(screen(&summary).contains("Alarms     CORRUPT on m2") && summary.phase.failure().is_some());
+}
+
+#[test]
+fn text_from_the_cluster_is_inert() {
+    let summary = summarize(|survey| survey.list.as_mut().unwrap()[0].name = "a\x1b[2J\u{9b}2J".into());
+    for text in [view::json(&summary), screen(&summary)] {
+        assert!(text.contains("[2J") && !text.replace('\n', "").contains(char::is_control), "{text:?}");
+    }
+}

@@ -1,0 +1,65 @@
+//! The last line of an error names its cause, except under the name `etcdctl`.
+
+use crate::common::address::Address;
+use crate::common::bench::{Turn, our_story};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::PATIENCE;
+use crate::common::tools;
+use crate::common::wait::{holds, until};
+use crate::story::LIMIT;
+use crate::tool::{Tool, assert_contains};
+
+const GET: &str = "get a --command-timeout=500ms";
+
+#[test]
+fn a_wrong_port_or_scheme_is_named() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (ctl, closed, secure) = (Tool::kvorumctl(), Address::claim(), Address::claim());
+        for server in [tools::server(), tools::etcd()] {
+            let mut cluster = Cluster::prepare(bench, Plan { server, members: 1, ..Plan::default() });
+            let member = &mut cluster.members[0];
+            let urls = format!("{},{}", member.client_url, secure.client_url().replace("http:", "https:"));
+            member.flags.extend(["--auto-tls".to_owned(), format!("--listen-client-urls={urls}")]);
+            member.start();
+            member.ready().await;
+            for (endpoint, cause) in [
+                (closed.client_url(), "refuses connections"),
+                (member.peer_url.clone(), "is a peer port"),
+                (secure.client_url(), "uses TLS; use https://"),
+                (member.client_url.replace("http:", "https:"), "use http://"),
+            ] {
+                for line in [GET, "endpoint status --command-timeout=500ms"] {
+                    let line = format!(
+                        "{line}{}",
+                        if endpoint.starts_with("https:") { " --insecure-skip-tls-verify" } else { "" }
+                    );
+                    assert_contains(&ctl.error(&line, &endpoint, 1).await, &[&endpoint, cause]);
+                }
+            }
+            member.kill();
+            member.wipe();
+        }
+        let error = Tool::ours(bench.folder()).error(GET, &closed.client_url(), 1).await;
+        assert_eq!(error, "Error: context deadline exceeded");
+    });
+}
+
+#[test]
+fn a_lost_quorum_names_the_members_that_are_down() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::form(bench, Plan::default()).await;
+        cluster.members[1..].iter_mut().for_each(|member| member.kill());
+        let [left, second, third] = &cluster.members[..] else { unreachable!() };
+        until("the leader to be lost", PATIENCE, async || {
+            left.state().await.and_then(|state| holds(state.position.leader.is_empty(), state))
+        })
+        .await;
+        let down = [second, third].map(|member| format!("{} at {}", member.name, member.peer_url));
+        let backup = format!("backup save --store=file://{}/store", bench.folder().display());
+        for line in ["get a", "put a b", "endpoint health", "member list", &backup] {
+            let line = format!("{line} --command-timeout=500ms");
+            let error = Tool::kvorumctl().error(&line, &left.client_url, 1).await;
+            assert_contains(&error, &["no leader: 2 of 3 voters are needed", &down[0], &down[1]]);
+        }
+    });
+}
