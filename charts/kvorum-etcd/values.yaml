@@ -1,5 +1,5 @@
-# The names and defaults follow Bitnami's etcd chart. A value that this chart cannot honor fails with its name.
-# files/accepted-values.yaml lists all that are accepted. No value is rendered as a template.
+# The names and defaults follow Bitnami's etcd chart. A value that this chart cannot honor fails with its name, unless it is
+# inactive or harmless. The release notes list those. files/ has the rules for each value. No value is rendered as a template.
 
 nameOverride: ""
 # Name of the client Service and of the password Secret. Defaults to RELEASE-etcd under the alias etcd.
@@ -9,6 +9,7 @@ commonLabels: {}
 commonAnnotations: {}
 
 # Kvorum's server image. The tag defaults to the chart's appVersion. A digest overrides the tag.
+# If a parent chart names Bitnami's or Milvus's etcd image, the server image next to operator.image is used instead.
 image:
   registry: ""
   repository: kvorum
@@ -60,6 +61,14 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   annotations: {}
+  headless:
+    # Provide the names NAME-0.NAME-headless and so on, one for each replica. Each resolves to a current voter.
+    enabled: true
+
+# Fixed. Parent charts read them.
+containerPorts:
+  client: 2379
+  peer: 2380
 
 persistence:
   # Members always use PVCs.
@@ -68,6 +77,17 @@ persistence:
   storageClass: ""
   labels: {}
   annotations: {}
+
+# Changes the owner of each volume before its member starts, for storage that ignores fsGroup, such as hostPath.
+# The init container runs as root, which the restricted Pod Security Standard forbids.
+volumePermissions:
+  enabled: false
+  # Any image with chown. Defaults to docker.io/library/busybox:1.37.
+  image:
+    registry: ""
+    repository: ""
+    tag: ""
+  resources: {}
 
 # soft prefers different nodes, and hard requires them.
 podAntiAffinityPreset: soft
@@ -96,8 +116,9 @@ metrics:
 # Further fields of the KvorumCluster's spec. See docs/reference/api-reference.md.
 kvorum: {}
 
-# Values that the parent chart keeps here for its own templates. The defaults cover APISIX, Milvus and Mayastor.
-parentValues: [auth.tls, externalUrl, localpvScConfig, name, persistence.reclaimPolicy, prefix, timeout]
+# Paths of values to accept without a check, such as those that the parent chart keeps here for its own templates.
+# They add to auth.tls, externalUrl, localpvScConfig, name, persistence.reclaimPolicy, prefix and timeout.
+parentValues: []
 
 operator:
   # Run an operator for this cluster alone. If false, an installed operator manages it.

@@ -14,7 +14,7 @@ test_migration() {
   await_client app
 
   refuses "CRDs are missing" release app "$values"
-  helm show crds "$work/parent/charts/kvorum-etcd" | kubectl apply --server-side --field-manager helm --filename -
+  helm show crds "$(chart kvorum-etcd)" | kubectl apply --server-side --field-manager helm --filename -
   kubectl wait crd/kvorumclusters.kvorum.dev --for condition=Established
   refuses "the new cluster would be empty" release app
   refuses "would delete the old etcd's StatefulSet" release app "$values"
@@ -42,6 +42,8 @@ test_migration() {
   refuses "writes to the old etcd would be lost" release app "$values"
 
   values+=,etcd.migration.cutOver=true
+  refuses "the per-member names need its name" release app "$values" --set replicas=0
+  k delete service app-etcd-headless
   release app "$values" --set replicas=0
   await "the Service reaches Kvorum" as_root app get key
   expect "the data" "$before" "$(as_root app get "" --prefix --write-out fields | grep -vE 'ClusterID|MemberID|RaftTerm')"
@@ -55,5 +57,6 @@ test_migration() {
   release app "$values"
   await_client app
   await_ready app-etcd-kv
+  await "the headless Service is Kvorum's" has_field service/app-etcd-headless '.metadata.labels.kvorum\.dev/alias-of' app-etcd-kv
   expect "the key" during "$(as_root app get key --print-value-only)"
 }

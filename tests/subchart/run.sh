@@ -5,6 +5,7 @@
 #
 # KVORUM_KUBE_KEEP=1   uses the running Kubernetes, and leaves it running
 # KVORUM_HELM          path of another helm, such as Helm 3
+# KVORUM_RELEASE_FILES directory with CHART-VERSION.tgz, to test those instead of the charts in the checkout
 # KVORUM_TEST_TIMEOUT  seconds to wait for each step (default: 240)
 source "$(dirname "$0")/../kube/lib.sh"
 
@@ -15,14 +16,21 @@ source "$root/tests/subchart/releases.sh"
 source "$root/tests/subchart/operators.sh"
 source "$root/tests/subchart/migration.sh"
 source "$root/tests/subchart/aliases.sh"
+source "$root/tests/subchart/names.sh"
+source "$root/tests/subchart/permissions.sh"
+source "$root/tests/subchart/template.sh"
 
 main() {
   [[ $# -ge 2 ]] || fail "usage: run.sh PROGRAMS IMAGES [SCENARIO...]"
-  local programs images=$2 scenario scenarios=("${@:3}") known=(releases operators migration aliases)
+  local programs images=$2 name scenario scenarios=("${@:3}")
+  local known=(releases operators migration aliases names permissions template)
   programs=$(realpath "$1")
   [[ ${#scenarios[@]} != 0 ]] || scenarios=("${known[@]}")
   for scenario in "${scenarios[@]}"; do
     [[ " ${known[*]} " == *" $scenario "* ]] || fail "unknown scenario '$scenario': use one of ${known[*]}"
+  done
+  for name in kvorum-etcd kvorum-operator; do
+    [[ -e $(chart $name) ]] || fail "KVORUM_RELEASE_FILES lacks $(chart $name): build it with make dist"
   done
   work=$(mktemp -d)
   trap finish EXIT
@@ -55,12 +63,22 @@ finish() {
   say "FAILED; Kubernetes is still running, and 'make kube-down' removes it"
 }
 
+# chart NAME: prints the path of the chart under test.
+chart() {
+  local source=$root/charts/$1
+  if [[ -n ${KVORUM_RELEASE_FILES:-} ]]; then
+    echo "$KVORUM_RELEASE_FILES/$1-$(sed -n 's/^version: //p' "$source/Chart.yaml").tgz"
+  else
+    echo "$source"
+  fi
+}
+
 # $work/parent depends on kvorum-etcd, and $work/old is the same chart with etcd in a StatefulSet.
 build_charts() {
   cp -R "$root/tests/charts/parent" "$work/parent"
   cp -R "$root/tests/charts/parent" "$work/old"
   mkdir "$work"/{parent,old}/charts
-  cp -RL "$root/charts/kvorum-etcd" "$work/parent/charts/"
+  cp -RL "$(chart kvorum-etcd)" "$work/parent/charts/"
   cp -R "$root/tests/charts/statefulset" "$work/old/charts/"
   sed -i 's/name: kvorum-etcd/name: statefulset/' "$work/old/Chart.yaml"
 }
@@ -83,6 +101,7 @@ clean_up() {
     helm uninstall "$release" --namespace "$where" >/dev/null
   done < <(helm list --all-namespaces --no-headers)
   kubectl delete namespace $namespace kvorum-system --ignore-not-found --timeout "${timeout}s"
+  kubectl delete persistentvolumes --selector test=subchart >/dev/null
   kubectl delete --filename "$root/charts/kvorum-etcd/crds" --ignore-not-found >/dev/null
   kubectl delete --filename "$root/charts/kvorum-etcd/files/crd-downgrade-policy.yaml" --ignore-not-found >/dev/null
 }
@@ -101,7 +120,7 @@ release() { helm upgrade --install "$1" "$work/parent" "${@:2}" >/dev/null; }
 
 # install_operator NAME NAMESPACE FLAG...
 install_operator() {
-  helm upgrade --install "$1" "$root/charts/kvorum-operator" --namespace "$2" --create-namespace "${@:3}" >/dev/null
+  helm upgrade --install "$1" "$(chart kvorum-operator)" --namespace "$2" --create-namespace "${@:3}" >/dev/null
   kubectl --namespace "$2" rollout status "deployment/$1" --timeout "${timeout}s" >/dev/null
 }
 

@@ -1,6 +1,8 @@
 //! Renders the chart kvorum-etcd with Helm, as the dependency of a parent chart.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -9,23 +11,40 @@ use serde_json::{Value, json};
 
 use crate::source::root;
 
+#[path = "../common/programs.rs"]
+mod programs;
 #[expect(dead_code, reason = "only the path of helm is needed")]
 #[path = "../common/tools.rs"]
 mod tools;
 
-/// Returns the objects of the release `app`, or Helm's error. `defaults` replaces the parent's values.yaml.
-fn render_with(defaults: &str, overrides: &str) -> Result<Vec<Value>, String> {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let (parent, values) = (directory.path().join("parent"), directory.path().join("values.yaml"));
+/// Copies the test parent chart into `directory`. `defaults` replaces its values.yaml.
+fn parent_chart(directory: &Path, defaults: &str) -> PathBuf {
+    let parent = directory.join("parent");
     let copy =
         |from: &str, to| Command::new("cp").arg("-RL").arg(root().join(from)).arg(to).status().unwrap();
     assert!(copy("tests/charts/parent", parent.clone()).success());
     fs::create_dir(parent.join("charts")).unwrap();
     assert!(copy("charts/kvorum-etcd", parent.join("charts")).success());
     fs::copy(root().join(defaults), parent.join("values.yaml")).unwrap();
+    parent
+}
+
+/// Returns the objects of the release `app`, or Helm's error. `defaults` replaces the parent's values.yaml.
+fn render_with(defaults: &str, overrides: &str) -> Result<Vec<Value>, String> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    template(&parent_chart(directory.path(), defaults), overrides, "1.33.0")
+}
+
+fn template(chart: &Path, overrides: &str, kubernetes: &str) -> Result<Vec<Value>, String> {
+    let values = chart.with_file_name("values.yaml");
     fs::write(&values, overrides).unwrap();
     let mut helm = Command::new(tools::tool("helm"));
-    helm.args(["template", "app"]).arg(parent).args(["--namespace=123", "--kube-version=1.33.0", "--values"]);
+    helm.args(["template", "app"]).arg(chart).args([
+        "--namespace=123",
+        "--kube-version",
+        kubernetes,
+        "--values",
+    ]);
     let output = helm.arg(values).output().expect("helm runs");
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
@@ -54,49 +73,200 @@ fn the_default_is_repeatable_and_has_the_names_that_parents_expect() {
     assert_eq!([&service["metadata"]["name"], &service["metadata"]["namespace"]], ["app-etcd", "123"]);
     assert_eq!(service["spec"]["selector"]["kvorum.dev/cluster"], cluster["metadata"]["name"]);
     assert_eq!(cluster["metadata"]["annotations"]["kvorum.dev/operator-name"], "app-etcd-kv-operator");
-    let published =
-        json!([{ "name": "app-etcd", "user": "root", "keys": { "password": "etcd-root-password" } }]);
+    let published = json!([{ "name": "app-etcd", "user": "root", "importPassword": true, "keys": { "password": "etcd-root-password" } }]);
     assert_eq!(cluster["spec"]["connectionSecrets"], published);
     assert_eq!(*find(&objects, "Secret"), Value::Null);
+}
+
+fn spec_of(etcd: &str) -> Value {
+    find(&render(etcd).unwrap(), "KvorumCluster")["spec"].clone()
 }
 
 #[test]
 fn the_documented_overrides_fit_the_known_parents() {
     let page = fs::read_to_string(root().join("docs/move/subchart.md")).unwrap();
-    for (parent, refused, field, expected) in [
+    let section = page.split_once("## Overrides for known charts\n").expect("the page has this heading").1;
+    let mayastor = section.split("```").nth(1).unwrap().trim_start_matches("yaml");
+    let names = json!([{ "name": "app-etcd-headless", "memberPrefix": "app-etcd" }]);
+    for (parent, overrides, field, expected) in [
+        ("apisix", "{}", "/autoCompaction", json!({ "mode": "Periodic", "retention": "1h" })),
+        ("milvus", "{}", "/timing", json!({ "heartbeatIntervalMs": 500, "electionTimeoutMs": 2500 })),
+        ("mayastor", mayastor, "/pod/initContainers/0/image", json!("docker.io/openebs/alpine-bash:4.1.0")),
+        ("bitnami-cilium", "{}", "/replicas", json!(1)),
+        ("bitnami-apisix", "{}", "/replicas", json!(3)),
+        ("bitnami-milvus", "{}", "/replicas", json!(3)),
+        ("banyandb", "{}", "/auth/rootPasswordSecretRef/name", json!("app-etcd")),
+        ("bitnami-etcd", "{}", "/pod/containerSecurityContext/runAsUser", json!(1001)),
+    ] {
+        let objects = render_with(&format!("tests/charts/values/{parent}.yaml"), overrides).unwrap();
+        let spec = &find(&objects, "KvorumCluster")["spec"];
+        assert_eq!(spec.pointer(field), Some(&expected), "{parent}");
+        assert_eq!(spec["service"]["aliases"], names, "{parent}");
+        assert_eq!(spec["image"], concat!("kvorum:", env!("CARGO_PKG_VERSION")), "{parent}");
+        let service = &find(&objects, "Service")["spec"];
+        assert_eq!([&service["externalTrafficPolicy"], &service["ports"][0]["nodePort"]], [&Value::Null; 2]);
+    }
+}
+
+/// Helm 4 does not apply a `null` from a wrapper's values.yaml to the dependency of a dependency.
+#[test]
+fn a_wrapper_chart_works_with_and_without_null_overrides() {
+    let directory = tempfile::tempdir().unwrap();
+    let wrapper = directory.path().join("wrapper");
+    fs::create_dir_all(wrapper.join("charts")).unwrap();
+    parent_chart(&wrapper.join("charts"), "tests/charts/values/milvus.yaml");
+    fs::write(
+        wrapper.join("Chart.yaml"),
+        "{apiVersion: v2, name: wrapper, version: 1.0.0, dependencies: [{name: parent, version: '*'}]}",
+    )
+    .unwrap();
+    let clusters = ["{}", "{livenessProbe: null, readinessProbe: null, pdb: null, volumePermissions: null}"]
+        .map(|etcd| {
+            fs::write(wrapper.join("values.yaml"), format!("parent: {{etcd: {etcd}}}")).unwrap();
+            find(&template(&wrapper, "{}", "1.33.0").unwrap(), "KvorumCluster").clone()
+        });
+    assert_eq!(clusters[0], clusters[1]);
+}
+
+#[test]
+fn the_notes_list_the_values_without_an_effect() {
+    let directory = tempfile::tempdir().unwrap();
+    let parent = parent_chart(directory.path(), "tests/charts/values/milvus.yaml");
+    // `helm template` omits the notes, so they become a template of their own.
+    let templates = parent.join("charts/kvorum-etcd/templates");
+    let notes = fs::read_to_string(templates.join("NOTES.txt")).unwrap();
+    let object = "{{ dict \"kind\" \"Notes\" \"text\" (include \"notes\" .) | toJson }}";
+    fs::write(
+        templates.join("notes.yaml"),
+        format!("{{{{ define \"notes\" }}}}{notes}{{{{ end }}}}{object}"),
+    )
+    .unwrap();
+    let overrides =
+        "etcd: {disasterRecovery: {enabled: false, pvc: {size: 2Gi}}, extraEnvVars: [{name: BITNAMI_DEBUG}]}";
+    let objects = template(&parent, overrides, "1.33.0").unwrap();
+    let listed = find(&objects, "Notes")["text"].as_str().unwrap().split_once("no effect:\n").unwrap().1;
+    let paths = listed.lines().flat_map(|line| line[2..].split_once(": ").unwrap().0.split(", "));
+    let expected = [
+        "disasterRecovery",
+        "extraEnvVars[BITNAMI_DEBUG]",
+        "image",
+        "livenessProbe",
+        "pdb",
+        "readinessProbe",
+    ];
+    assert_eq!(paths.collect::<BTreeSet<_>>(), expected.into());
+}
+
+#[test]
+fn parent_values_add_to_the_defaults() {
+    assert!(render("{prefix: /app, ownSetting: 1}").unwrap_err().contains("ownSetting is not a value"));
+    assert_eq!(spec_of("{prefix: /app, ownSetting: 1, parentValues: [ownSetting]}"), spec_of("{}"));
+}
+
+#[test]
+fn a_dependency_refuses_an_old_kubernetes() {
+    let directory = tempfile::tempdir().unwrap();
+    let parent = parent_chart(directory.path(), "tests/charts/parent/values.yaml");
+    assert!(template(&parent, "{}", "1.32.9").unwrap_err().contains("Kubernetes is v1.32.9"));
+    template(&parent, "{}", "1.33.1-gke.100").unwrap();
+}
+
+#[test]
+fn member_names_never_replace_those_of_the_old_etcd() {
+    let migration = "auth: {rbac: {create: false}}, migration: {enabled: true";
+    for (values, has_names) in [
+        ("{}".to_owned(), true),
+        (format!("{{{migration}}}}}"), false),
+        (format!("{{{migration}, cutOver: true}}}}"), true),
         (
-            "APISIX",
-            "image.repository is",
-            "/autoCompaction",
-            json!({ "mode": "Periodic", "retention": "1h" }),
-        ),
-        (
-            "Milvus",
-            "pdb.create is",
-            "/timing",
-            json!({ "heartbeatIntervalMs": 500, "electionTimeoutMs": 2500 }),
-        ),
-        (
-            "Mayastor",
-            "volumePermissions.enabled is",
-            "/autoCompaction",
-            json!({ "mode": "Revision", "retention": "100" }),
+            format!(
+                "{{{migration}, cutOver: true}}, kvorum: {{bootstrap: {{migrate: {{forward: true}}}}}}}}"
+            ),
+            false,
         ),
     ] {
-        let defaults = format!("tests/charts/values/{}.yaml", parent.to_lowercase());
-        let error = render_with(&defaults, "{}").unwrap_err();
-        assert!(error.contains(refused), "{error}");
-        let section = page.split_once(&format!("### {parent}\n")).expect("the page has this heading").1;
-        let overrides = section.split("```").nth(1).unwrap().trim_start_matches("yaml");
-        let objects = render_with(&defaults, overrides).unwrap();
-        let spec = &find(&objects, "KvorumCluster")["spec"];
-        assert_eq!((spec.pointer(field), spec.get("auth")), (Some(&expected), None), "{parent}");
+        let name = spec_of(&values)["service"]["aliases"][0]["name"].clone();
+        assert_eq!(name == "app-etcd-headless", has_names, "{values}");
     }
 }
 
 #[test]
+fn without_member_names_the_operator_may_not_write_endpoints() {
+    for enabled in [true, false] {
+        let objects = render(&format!("{{service: {{headless: {{enabled: {enabled}}}}}}}")).unwrap();
+        let rules = find(&objects, "Role")["rules"].as_array().unwrap();
+        let writes = |rule: &Value| rule["resources"][0] == "endpointslices" && rule["verbs"][0] == "create";
+        assert_eq!(rules.iter().any(writes), enabled);
+        assert_eq!(find(&objects, "KvorumCluster")["spec"].get("service").is_some(), enabled);
+    }
+}
+
+#[test]
+fn the_network_policy_admits_no_more_than_was_asked() {
+    let clients = |values| spec_of(values)["networkPolicy"]["clients"].clone();
+    let labeled = json!([{ "podSelector": { "matchLabels": { "app-etcd-client": "true" } } }]);
+    assert_eq!(clients("{networkPolicy: {allowExternal: false}}"), labeled);
+    assert_eq!(clients("{networkPolicy: {enabled: false, allowExternal: false}}"), Value::Null);
+    assert_eq!(clients("{networkPolicy: {enabled: true}}")[1]["ipBlock"]["cidr"], "0.0.0.0/0");
+    let both = "{networkPolicy: {enabled: true, allowExternalEgress: true}, kvorum: {networkPolicy: {clients: [{podSelector: {}}]}}}";
+    assert_eq!(clients(both), json!([{ "podSelector": {} }]));
+}
+
+#[test]
+fn volume_permissions_go_to_the_members_user_before_other_containers_run() {
+    let first = |values: &str| {
+        let values = format!(
+            "{{volumePermissions: {{enabled: true}}, initContainers: [{{name: a, image: b}}], {values}}}"
+        );
+        spec_of(&values)["pod"]["initContainers"][0].clone()
+    };
+    let default = first("");
+    assert_eq!(
+        [&default["image"], &default["command"][3]],
+        ["docker.io/library/busybox:1.37", "65532:65532"]
+    );
+    assert_eq!(
+        first("containerSecurityContext: {runAsUser: 1000660000}, podSecurityContext: {fsGroup: 0}")["command"]
+            [3],
+        "1000660000:0"
+    );
+}
+
+#[test]
 fn values_that_cannot_be_honored_fail_by_name() {
-    let cases: [(&str, &[&str]); 9] = [
+    let cases: [(&str, &[&str]); 11] = [
+        (
+            "{typo: 1, volumePermissions: true, replicaCount: x, fullnameOverride: A, extraEnvVars: [7, {name: ETCD_SNAPSHOT_COUNT, value: x}], \
+             kvorum: {tls: 1, polcy: 1, image: other, deletionProtection: true}}",
+            &[
+                "typo is not",
+                "volumePermissions has the type bool",
+                "replicaCount is",
+                "fullnameOverride",
+                "the entry 7",
+                "ETCD_SNAPSHOT_COUNT",
+                "kvorum.tls is 1",
+                "spec.polcy",
+                "kvorum.image is",
+                "kvorum.deletionProtection",
+            ],
+        ),
+        (
+            "{disasterRecovery: {enabled: true}, startFromSnapshot: {enabled: true}, containerPorts: {client: 1}, \
+             auth: {token: {ttl: 1m}, client: {enableAuthentication: true}}, networkPolicy: {allowExternalEgress: false}, \
+             namespaceOverride: other, existingConfigmap: a, image: {repository: example.com/etcd}}",
+            &[
+                "disasterRecovery.enabled is true",
+                "startFromSnapshot.enabled is true",
+                "containerPorts.client is 1",
+                "auth.token.ttl is",
+                "enableAuthentication asks",
+                "networkPolicy.allowExternalEgress is false",
+                "namespaceOverride is",
+                "existingConfigmap is not supported",
+                "image.repository is",
+            ],
+        ),
         (
             "{replicas: 3, replicaCount: 0, auth: {rbac: {creat: true, rootPassword: 1234}}, persistence: {enabled: false}, \
              image.tag: x, service: 2379}",
@@ -142,6 +312,7 @@ fn values_that_cannot_be_honored_fail_by_name() {
             phrases.iter().all(|phrase| error.contains(phrase)),
             "{values}: expected {phrases:?} in {error}"
         );
+        assert!(!error.contains("to null"), "{error}");
     }
 }
 
@@ -192,7 +363,11 @@ fn tls_covers_the_service_of_a_long_name_under_an_installed_operator() {
         json!({ "name": "own", "key": "etcd-root-password" })
     );
     assert_eq!(
-        [find(&objects, "Role"), find(&objects, "Secret"), &cluster["metadata"]["annotations"]],
+        [
+            find(&objects, "Role"),
+            find(&objects, "Secret"),
+            &cluster["metadata"]["annotations"]["kvorum.dev/operator-name"]
+        ],
         [&Value::Null; 3]
     );
 }

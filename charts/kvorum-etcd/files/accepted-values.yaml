@@ -1,7 +1,7 @@
-# Every value that the chart accepts. An entry is one of:
+# The values that the chart honors or refuses. ignored-values.yaml has the harmless rest. An entry is one of:
 #   a map      a section with further entries
 #   a string   the accepted types
-#   a list     the only accepted values, followed by the advice for any other
+#   a list     the only accepted values, followed by the advice for any other. With advice alone, the value must be empty.
 # null counts as unset.
 
 enabled: bool
@@ -9,6 +9,7 @@ enabled: bool
 global: map
 nameOverride: string
 fullnameOverride: string
+namespaceOverride: string
 clusterDomain: string
 commonLabels: map
 commonAnnotations: map
@@ -20,7 +21,6 @@ image:
   pullPolicy: [Always, IfNotPresent, Never, "use Always, IfNotPresent or Never"]
   pullSecrets: list
   isKvorum: bool
-  debug: [false, "set logLevel to debug instead"]
 replicaCount: [1, 2, 3, 4, 5, 6, 7, 8, 9, "use a number from 1 to 9; to stop all members, set kvorum.hibernate"]
 auth:
   rbac:
@@ -31,17 +31,18 @@ auth:
     existingSecret: string
     existingSecretPasswordKey: string
   token:
-    enabled: [false, "Kvorum's tokens work on every member without a JWT key; set it to false"]
+    privateKey:
+      existingSecret: ["set auth.token.type to simple, or mount the key and set ETCD_AUTH_TOKEN in extraEnvVars"]
   client:
     secureTransport: bool
     useAutoTLS: bool
     enableAuthentication: bool
-    existingSecret: ["", "name your certificates in kvorum.tls.secrets instead"]
+    existingSecret: ['name your certificates in kvorum.tls.secrets, and set this to ""']
   peer:
     secureTransport: bool
     useAutoTLS: bool
     enableAuthentication: bool
-    existingSecret: ["", "name your certificates in kvorum.tls.secrets instead"]
+    existingSecret: ['name your certificates in kvorum.tls.secrets, and set this to ""']
 client:
   secureTransport: [false, "set auth.client.secureTransport instead"]
 peer:
@@ -49,8 +50,21 @@ peer:
 autoCompactionMode: ["", periodic, revision, "use periodic or revision"]
 autoCompactionRetention: string or integer
 logLevel: ["", debug, info, warn, error, "use debug, info, warn or error"]
-debug: [false, "set logLevel to debug instead"]
 extraEnvVars: list
+extraEnvVarsCM: ['list the variables in extraEnvVars, and set this to ""']
+extraEnvVarsSecret: ['list the variables in extraEnvVars with valueFrom, and set this to ""']
+configuration: ['use extraEnvVars, and set this to ""']
+existingConfigmap: ['use extraEnvVars, and set this to ""']
+command: ["the operator sets the command; set it to []"]
+args: ["use kvorum.pod.extraArgs, and set this to []"]
+extraDeploy: ["move these objects into the parent chart, and set this to []"]
+diagnosticMode:
+  enabled: [false, "members always run the server; set it to false, and use kubectl debug"]
+  command: list
+  args: list
+containerPorts:
+  client: [2379, "members always use the client port 2379; set service.ports.client instead"]
+  peer: [2380, "members always use the peer port 2380"]
 service:
   enabled: [true, "the Service is always created; set it to true"]
   type: [ClusterIP, NodePort, LoadBalancer, "use ClusterIP, NodePort or LoadBalancer"]
@@ -61,7 +75,19 @@ service:
     peer: [2380, "members always use the peer port 2380"]
   nodePorts:
     client: string or integer
-    peer: ["", "the peer port is not exposed; remove it"]
+    clientPort: string or integer
+    peer: ['the peer port is not exposed; set it to ""']
+    peerPort: ['the peer port is not exposed; set it to ""']
+    metrics: ['the metrics port is not exposed; set it to ""']
+  clientPortNameOverride: string
+  externalIPs: list
+  extraPorts: list
+  loadBalancerIP: string
+  sessionAffinity: ["", None, ClientIP, "use None or ClientIP"]
+  sessionAffinityConfig: map
+  headless:
+    enabled: bool
+    annotations: ["the operator creates this Service; annotate it with kubectl, and add this path to parentValues"]
   clusterIP: string
   externalTrafficPolicy: ["", Cluster, Local, "use Cluster or Local"]
   loadBalancerClass: string
@@ -75,24 +101,33 @@ persistence:
   accessModes: [[ReadWriteOnce], "use [ReadWriteOnce]"]
   labels: map
   annotations: map
+  selector: ["PVCs select volumes only by class; set persistence.storageClass, and add this path to parentValues"]
+extraVolumeClaimTemplates: ["a member has one PVC; set it to []"]
 persistentVolumeClaimRetentionPolicy:
   enabled: bool
   whenDeleted: [Retain, Delete, "use Retain or Delete"]
   whenScaled: [Retain, Delete, "use Retain or Delete"]
 volumePermissions:
-  enabled: [false, "fsGroup makes the volume writable; set volumePermissions to null"]
-pdb:
-  create: [true, "the operator always creates a PodDisruptionBudget; set it to true"]
-  minAvailable: ["", 51%, "the operator keeps a majority and allows one eviction at a time; remove it"]
-  maxUnavailable: ["", 1, "the operator keeps a majority and allows one eviction at a time; remove it"]
-podAntiAffinityPreset: [soft, hard, "members always prefer different nodes; use soft or hard"]
+  enabled: bool
+  image:
+    registry: string
+    repository: string
+    tag: string
+    digest: string
+    pullPolicy: ["", Always, IfNotPresent, Never, "use Always, IfNotPresent or Never"]
+    pullSecrets: list
+  resources: map
+podAntiAffinityPreset: ["", soft, hard, "use soft or hard"]
+nodeAffinityPreset:
+  type: ['use affinity.nodeAffinity, and set this to ""']
+  key: string
+  values: list
 affinity: map
 nodeSelector: map
 tolerations: list
 topologySpreadConstraints: list
 priorityClassName: string
 resources: map
-resourcesPreset: [none, "set resources instead"]
 podLabels: map
 podAnnotations: map
 podSecurityContext: map
@@ -101,18 +136,31 @@ initContainers: list
 sidecars: list
 extraVolumes: list
 extraVolumeMounts: list
-livenessProbe: [{enabled: true}, "the operator sets the probes; set it to null"]
-readinessProbe: [{enabled: true}, "the operator sets the probes; set it to null"]
-startupProbe: [{enabled: true}, "the operator sets the probes; set it to null"]
-removeMemberOnContainerTermination: [false, "a member stays in the cluster while it restarts; set it to false"]
+hostAliases: ["members have no host aliases; set it to []"]
+lifecycleHooks: ["the operator sets the hooks; use a sidecar, and add this path to parentValues"]
+runtimeClassName: ['members use the default runtime; set it to ""']
+shareProcessNamespace: [false, "members do not share their process namespace; set it to false"]
+serviceAccount:
+  name: ['create the ServiceAccount, name it in kvorum.pod.serviceAccountName, and set this to ""']
+  annotations: ["create the ServiceAccount, name it in kvorum.pod.serviceAccountName, and add this path to parentValues"]
 metrics:
   enabled: bool
 networkPolicy:
-  enabled: [false, "set kvorum.networkPolicy instead"]
+  enabled: bool
+  allowExternal: bool
+  allowExternalEgress: [true, "Kvorum's policy restricts only ingress; add your own for egress, and set this to true"]
+  extraIngress: ["list the sources in kvorum.networkPolicy.clients, and set this to []"]
+  extraEgress: ["add your own policy for egress, and set this to []"]
+  ingressNSMatchLabels: map
+  ingressNSPodMatchLabels: map
 startFromSnapshot:
-  enabled: [false, "set kvorum.bootstrap.restore instead"]
+  enabled: [false, "use kvorum.bootstrap.restore, and set this to false"]
+  existingClaim: string
+  snapshotFilename: string
 disasterRecovery:
-  enabled: [false, "create a KvorumBackupSchedule instead"]
+  enabled: [false, "create a KvorumBackupSchedule, and set this to false"]
+  cronjob: map
+  pvc: map
 
 kvorum: map
 parentValues: list

@@ -1,44 +1,4 @@
-{{/* Checks of the values and of the live objects. Except for check.spec, each prints one line per problem. */}}
-
-{{/* Compares values with files/accepted-values.yaml. Called with (list values accepted prefix parentValues). */}}
-{{- define "kvorum-etcd.check.names" -}}
-{{- $accepted := index . 1 -}}
-{{- $prefix := index . 2 -}}
-{{- $parents := index . 3 -}}
-{{- range $key, $value := index . 0 -}}
-  {{- $path := print $prefix $key -}}
-  {{- $rule := get $accepted $key -}}
-  {{- $type := kindOf $value | replace "slice" "list" -}}
-  {{- if regexMatch "^-?[0-9]+$" (toJson $value) }}{{ $type = "integer" }}{{ end -}}
-  {{- if or (eq $type "invalid") (has $path $parents) -}}
-  {{- else if not $rule }}
-{{ $path }} is not supported: set it to null, or add it to parentValues if the parent chart reads it
-  {{- else if kindIs "slice" $rule -}}
-    {{- $choices := list -}}
-    {{- range initial $rule }}{{ $choices = toJson . | append $choices }}{{ end -}}
-    {{- if not (has (toJson $value) $choices) }}
-{{ $path }} is {{ toJson $value }}: {{ last $rule }}
-    {{- end -}}
-  {{- else if and (kindIs "map" $rule) (eq $type "map") -}}
-    {{- include "kvorum-etcd.check.names" (list $value $rule (print $path ".") $parents) -}}
-  {{- else -}}
-    {{- $types := kindIs "map" $rule | ternary "map" $rule -}}
-    {{- if not (splitList " or " $types | has $type) }}
-{{ $path }} has the type {{ $type }}: use the type {{ $types }}
-    {{- end -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{- define "kvorum-etcd.check.sections" -}}
-{{- $v := .Values -}}
-{{- range $path, $section := dict "image" $v.image "auth.rbac" ($v.auth).rbac "service" $v.service "persistence" $v.persistence
-  "operator.image" ($v.operator).image "crds" $v.crds "migration" $v.migration -}}
-  {{- if not (kindIs "map" $section) }}
-{{ $path }} is null: remove the override, because the chart needs this section
-  {{- end -}}
-{{- end -}}
-{{- end -}}
+{{/* Checks of the values and of the live objects. Each takes the context from kvorum-etcd.load, and prints one line per problem. */}}
 
 {{- define "kvorum-etcd.check.general" -}}
 {{- $v := .Values -}}
@@ -46,32 +6,30 @@
 {{- if not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $name) }}
 the Service name would be {{ toJson $name }}: set fullnameOverride to lowercase letters, digits and dashes, starting with a letter
 {{- end -}}
-{{- if not (or $v.image.isKvorum (toString $v.image.repository | base | contains "kvorum")) }}
+{{- if not (semverCompare .Chart.KubeVersion .Capabilities.KubeVersion.Version) }}
+Kubernetes is {{ .Capabilities.KubeVersion.Version }}, but the chart needs {{ .Chart.KubeVersion }}: upgrade it, or pass --kube-version to helm template
+{{- end -}}
+{{- if and $v.namespaceOverride (ne $v.namespaceOverride .Release.Namespace) }}
+namespaceOverride is {{ toJson $v.namespaceOverride }}: the cluster runs in the release's namespace; set it to ""
+{{- end -}}
+{{- $namesEtcd := include "kvorum-etcd.namesEtcd" . -}}
+{{- $isFound := and $namesEtcd (toString $v.operator.image.repository | hasSuffix "kvorum-operator") -}}
+{{- if not (or $isFound $v.image.isKvorum (toString $v.image.repository | base | contains "kvorum")) }}
 image.repository is {{ toJson $v.image.repository }}: set image.registry, image.repository and image.tag to Kvorum's image, or set image.isKvorum if this is it
 {{- end -}}
-{{- range $path, $image := dict "image" $v.image "operator.image" $v.operator.image -}}
+{{- range $path, $image := dict "image" ($namesEtcd | empty | ternary $v.image dict) "volumePermissions.image" $v.volumePermissions.image "operator.image" $v.operator.image -}}
   {{- if and $image.registry (regexMatch (include "kvorum-etcd.hostPattern" $) (toString $image.repository)) }}
-{{ $path }}.registry is {{ toJson $image.registry }}, but {{ $path }}.repository also starts with a registry: remove one of them
+{{ $path }}.registry is {{ toJson $image.registry }}, but {{ $path }}.repository also starts with a registry: set the first to ""
   {{- end -}}
 {{- end -}}
 {{- if and (not $v.operator.enabled) (ne ($v.image.pullPolicy | default "IfNotPresent") "IfNotPresent") }}
-image.pullPolicy is {{ $v.image.pullPolicy }}, but operator.enabled is false: remove it, and set serverImage.pullPolicy in the operator's chart
+image.pullPolicy is {{ $v.image.pullPolicy }}, but operator.enabled is false: set it to IfNotPresent, and set serverImage.pullPolicy in the operator's chart
 {{- end -}}
 {{- if not (or (kindIs "bool" $v.auth.rbac.create) (kindIs "bool" $v.auth.rbac.enabled)) }}
-auth.rbac.create is null: set it to true or false
+auth.rbac.create is not a boolean: set it to true or false
 {{- end -}}
 {{- if and (eq (toJson $v.auth.rbac.enabled) "false") $v.auth.rbac.create }}
 auth.rbac.enabled is false, but auth.rbac.create is true: set both to the same value
-{{- end -}}
-{{- if eq (toString ($v.containerSecurityContext).enabled) "false" }}
-containerSecurityContext.enabled is false: members always run restricted; set it to true
-{{- end -}}
-{{- if and (eq (toString ($v.podSecurityContext).enabled) "false") (omit ($v.podSecurityContext | default dict) "enabled" | values | compact) }}
-podSecurityContext.enabled is false, but podSecurityContext has other fields: set them to null
-{{- end -}}
-{{- $claims := $v.persistentVolumeClaimRetentionPolicy | default dict -}}
-{{- if and (not $claims.enabled) (values $claims | has "Delete") }}
-persistentVolumeClaimRetentionPolicy has Delete, but is not enabled: set its field enabled to true
 {{- end -}}
 {{- if eq (toString $v.persistence.storageClass) "-" }}
 persistence.storageClass is "-": name a StorageClass, or leave it empty for the default
@@ -82,11 +40,11 @@ global.{{ $key }} is "-": name a StorageClass, or leave it empty for the default
   {{- end -}}
 {{- end -}}
 {{- if gt (without (list (int $v.service.port) (int ($v.service.ports).client)) 0 2379 | uniq | len) 1 }}
-service.port and service.ports.client differ: set only one
+service.port and service.ports.client differ: set both to the same port
 {{- end -}}
-{{- with ($v.service.nodePorts).client -}}
-  {{- if or (not (int .)) (eq (toString $v.service.type) "ClusterIP") }}
-service.nodePorts.client is {{ toJson . }}: use a port number, with service.type NodePort or LoadBalancer
+{{- range $key, $port := pick $v.service.nodePorts "client" "clientPort" -}}
+  {{- if and $port (or (lt (int $port) 1) (gt (int $port) 65535)) }}
+service.nodePorts.{{ $key }} is {{ toJson $port }}: use a port number
   {{- end -}}
 {{- end -}}
 {{- range $path, $port := dict "service.port" $v.service.port "service.ports.client" ($v.service.ports).client -}}
@@ -110,24 +68,33 @@ migration.{{ $key }} is set, but migration.enabled is false: set both or neither
 {{- if not (include "kvorum-etcd.hasAuth" .) -}}
   {{- range $path, $isSet := dict "auth.rbac.rootPassword" $rbac.rootPassword "auth.rbac.existingSecret" $rbac.existingSecret "kvorum.auth" (kindIs "map" $kvorum.auth) -}}
     {{- if $isSet }}
-{{ $path }} is set, but auth.rbac.create is false: enable authentication, or remove the value
+{{ $path }} is set, but auth.rbac.create is false: enable authentication, or {{ eq $path "kvorum.auth" | ternary "remove it" "set it to \"\"" }}
     {{- end -}}
   {{- end -}}
   {{- if eq (toJson $rbac.allowNoneAuthentication) "false" }}
-auth.rbac.allowNoneAuthentication is false, but auth.rbac.create is false: enable authentication, or remove the value
+auth.rbac.allowNoneAuthentication is false, but auth.rbac.create is false: set one of them to true
   {{- end -}}
 {{- else if and $rbac.rootPassword $rbac.existingSecret }}
-auth.rbac.rootPassword and auth.rbac.existingSecret are both set: remove one
+auth.rbac.rootPassword and auth.rbac.existingSecret are both set: set one to ""
 {{- else if gt ($rbac.rootPassword | default "" | len) 72 }}
 auth.rbac.rootPassword has {{ len $rbac.rootPassword }} bytes: use at most 72
+{{- end -}}
+{{- if include "kvorum-etcd.hasAuth" . -}}
+  {{- with (include "kvorum-etcd.password" . | fromJson).problem }}
+{{ . }}
+  {{- end -}}
+{{- end -}}
+{{- $ttl := include "kvorum-etcd.get" (list .Given "auth.token.ttl") -}}
+{{- if not (or (hasKey .Inactive "auth.token") (has "auth.token.ttl" .Unchecked) (has $ttl (list "null" `""` `"10m"`))) }}
+auth.token.ttl is {{ $ttl }}, but Kvorum uses simple tokens: set auth.token.type to simple, and ETCD_AUTH_TOKEN_TTL in extraEnvVars
 {{- end -}}
 {{- $hasSource := or ($kvorum.tls).secrets ($kvorum.tls).certManager -}}
 {{- range $side := list "client" "peer" -}}
   {{- $tls := get $.Values.auth $side | default dict -}}
   {{- if and $tls.secureTransport (not $tls.useAutoTLS) (not $hasSource) }}
 auth.{{ $side }}.secureTransport needs certificates: set auth.{{ $side }}.useAutoTLS, kvorum.tls.certManager or kvorum.tls.secrets
-  {{- else if and (not $tls.secureTransport) (or $tls.useAutoTLS $tls.enableAuthentication) }}
-auth.{{ $side }}.secureTransport is false, but useAutoTLS or enableAuthentication is set: enable it, or remove them
+  {{- else if and (not $tls.secureTransport) $tls.enableAuthentication }}
+auth.{{ $side }}.secureTransport is false, but enableAuthentication asks for client certificates: set both to the same value
   {{- end -}}
 {{- end -}}
 {{- if and (kindIs "map" $kvorum.tls) (not (.Values.auth.client).secureTransport) (not (.Values.auth.peer).secureTransport) }}
@@ -137,11 +104,9 @@ kvorum.tls is set, but auth.client.secureTransport is false: enable it
 
 {{/* These variables configure the scripts in Bitnami's image. The server would ignore them. */}}
 {{- define "kvorum-etcd.check.env" -}}
-{{- $scripts := "^(BITNAMI_.*|MY_(POD|STS)_.*|ETCD_(ON_K8S|CLUSTER_DOMAIN|DISASTER_RECOVERY|START_FROM_SNAPSHOT|INIT_SNAPSHOTS?_.*|SNAPSHOTS_DIR|SNAPSHOT_HISTORY_LIMIT|DISABLE_(PRESTOP|STORE_MEMBER_ID)|CONF_FILE|CFG_.*|EXTRA_AUTH_FLAGS|ACTIVE_ENDPOINTS|PREUPGRADE_.*))$" -}}
+{{- $scripts := "^ETCD_(DISASTER_RECOVERY|START_FROM_SNAPSHOT|INIT_SNAPSHOT_FILENAME|CONF_FILE|CFG_.*|EXTRA_AUTH_FLAGS)$" -}}
 {{- range .Values.extraEnvVars -}}
-  {{- if not (and (kindIs "map" .) (kindIs "string" .name)) }}
-extraEnvVars has the entry {{ toJson . }}: give it a name and a value
-  {{- else if hasPrefix "ETCD_ROOT_PASSWORD" .name }}
+  {{- if hasPrefix "ETCD_ROOT_PASSWORD" .name }}
 extraEnvVars sets {{ .name }}: set auth.rbac.rootPassword or auth.rbac.existingSecret instead
   {{- else if hasPrefix "ETCD_AUTO_COMPACTION_" .name }}
 extraEnvVars sets {{ .name }}: set autoCompactionMode and autoCompactionRetention instead
@@ -184,6 +149,29 @@ this upgrade would delete the old etcd's {{ $old.kind }} {{ $old.metadata.name }
 {{- end -}}
 {{- end -}}
 
+{{/* Finds objects that an upgrade would replace with an empty cluster, or that block the per-member names. Called with (list root liveCluster). */}}
+{{- define "kvorum-etcd.check.names" -}}
+{{- $root := index . 0 -}}
+{{- $cluster := include "kvorum-etcd.cluster" $root -}}
+{{- if and (not (index . 1)) (not $root.Values.migration.ignoreSource) ($root.Capabilities.APIVersions.Has "kvorum.dev/v1alpha1") -}}
+  {{- range (lookup "kvorum.dev/v1alpha1" "KvorumCluster" $root.Release.Namespace "").items -}}
+    {{- $annotations := .metadata.annotations | default dict -}}
+    {{- if and (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (eq (get $annotations "kvorum.dev/chart") $root.Path) }}
+this upgrade would replace the cluster {{ .metadata.name }} with the empty cluster {{ $cluster }}: restore nameOverride and fullnameOverride, or set migration.ignoreSource
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- with include "kvorum-etcd.headless" $root -}}
+  {{- with (lookup "v1" "Service" $root.Release.Namespace .).metadata -}}
+    {{- $annotations := .annotations | default dict -}}
+    {{- $isPruned := and (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (ne (get $annotations "helm.sh/resource-policy") "keep") -}}
+    {{- if not (or $isPruned (eq (get (.labels | default dict) "kvorum.dev/alias-of") $cluster)) }}
+the Service {{ .name }} exists, but the per-member names need its name: delete it, or set service.headless.enabled to false
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Operators before 0.3 manage every cluster that they watch, whichever operator it names. */}}
 {{- define "kvorum-etcd.check.operators" -}}
 {{- range $deployment := (lookup "apps/v1" "Deployment" "" "").items -}}
@@ -223,26 +211,27 @@ operator.enabled is true, but the operator {{ $deployment.metadata.namespace }}/
 {{- mulf (regexFind "^[0-9.]+" . | float64) (regexFind "[a-zA-Z]*$" . | get $units | float64) | int64 -}}
 {{- end -}}
 
-{{/* Fails if the finished spec cannot work. Called with (list root spec). */}}
+{{/* Checks the finished spec. Called with (list root spec). */}}
 {{- define "kvorum-etcd.check.spec" -}}
 {{- $root := index . 0 -}}
 {{- $spec := index . 1 -}}
 {{- $crd := $root.Files.Get "crds/kvorum.dev_kvorumclusters.yaml" | fromYaml -}}
-{{- with include "kvorum-etcd.check.fields" (list $spec (first $crd.spec.versions).schema.openAPIV3Schema.properties.spec "spec") -}}
-  {{- fail (printf "the values set fields that a KvorumCluster does not have:%s; correct or remove them" .) -}}
+{{- with include "kvorum-etcd.check.fields" (list $spec (first $crd.spec.versions).schema.openAPIV3Schema.properties.spec "spec") }}
+the values set fields that a KvorumCluster does not have:{{ . }}; correct or remove them
 {{- end -}}
 {{- $storage := $spec.storage | default dict -}}
 {{- $size := include "kvorum-etcd.bytes" ($storage.size | default "5Gi") | int64 -}}
 {{- $quota := include "kvorum-etcd.bytes" ($storage.quota | default "0" | toString) | int64 -}}
-{{- if and $size (gt (mul 2 $quota) $size) -}}
-  {{- fail (printf "ETCD_QUOTA_BACKEND_BYTES in extraEnvVars, or kvorum.storage.quota, is %s: use at most half of persistence.size (%s), because a volume also holds a snapshot" $storage.quota $storage.size) -}}
+{{- if and $size (gt (mul 2 $quota) $size) }}
+ETCD_QUOTA_BACKEND_BYTES in extraEnvVars, or kvorum.storage.quota, is {{ $storage.quota }}: use at most half of persistence.size ({{ $storage.size }}), because a volume also holds a snapshot
 {{- end -}}
 {{- if $root.Values.operator.enabled -}}
   {{- /* Deleting PVCs needs a finalizer, which nothing would remove once the operator is gone with the release. */ -}}
-  {{- if eq (toString ($storage.retention).onDelete) "Delete" -}}
-    {{- fail "persistentVolumeClaimRetentionPolicy.whenDeleted, or kvorum.storage.retention.onDelete, is Delete, but uninstalling removes the operator first: use Retain, or an installed operator with operator.enabled false" -}}
-  {{- else if $spec.deletionProtection -}}
-    {{- fail "kvorum.deletionProtection needs the admission policy of the operator's chart: remove it, or use an installed operator with operator.enabled false" -}}
+  {{- if eq (toString ($storage.retention).onDelete) "Delete" }}
+persistentVolumeClaimRetentionPolicy.whenDeleted, or kvorum.storage.retention.onDelete, is Delete, but uninstalling removes the operator first: use Retain, or an installed operator with operator.enabled false
+  {{- end -}}
+  {{- if $spec.deletionProtection }}
+kvorum.deletionProtection needs the admission policy of the operator's chart: remove it, or use an installed operator with operator.enabled false
   {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -55,10 +55,46 @@ result for any Bitnami chart in the same release.
 {{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ $image.tag | default $root.Chart.AppVersion }}{{ end -}}
 {{- end -}}
 
+{{/* Prints "true" if the value image names etcd itself, as parent charts do by default. */}}
+{{- define "kvorum-etcd.namesEtcd" -}}
+{{- $image := .Values.image -}}
+{{- if and (not $image.isKvorum) (regexMatch "(^|/)(bitnami|bitnamilegacy|bitnamisecure|milvusdb|openebs)/etcd$" (toString $image.repository)) }}true{{ end -}}
+{{- end -}}
+
+{{/* A parent's values replace this chart's default image, so the server is then found next to the operator. */}}
+{{- define "kvorum-etcd.serverImage" -}}
+{{- $image := .Values.image -}}
+{{- if include "kvorum-etcd.namesEtcd" . -}}
+{{- $operator := .Values.operator.image -}}
+{{- $image = dict "registry" $operator.registry "repository" (toString $operator.repository | trimSuffix "-operator") "tag" $operator.tag -}}
+{{- else if contains "-debian-" (toString $image.tag) -}}
+{{- $image = omit $image "tag" -}}
+{{- end -}}
+{{- include "kvorum-etcd.image" (list . $image) -}}
+{{- end -}}
+
+{{/* Prints the name of the headless Service, unless it is turned off, too long or still the old etcd's. */}}
+{{- define "kvorum-etcd.headless" -}}
+{{- $name := printf "%s-headless" (include "common.names.fullname" .) -}}
+{{- $migration := .Values.migration -}}
+{{- $kvorum := .Values.kvorum | default dict -}}
+{{- $isTaken := and $migration.enabled (not $migration.cutOver) -}}
+{{- /* These modes reach the source after the promotion, and must not find the cluster itself under its names. */ -}}
+{{- $migrate := ($kvorum.bootstrap).migrate -}}
+{{- if and $migration.enabled (kindIs "map" $migrate) (or $migrate.forward $migrate.fence $migrate.standby) -}}
+{{- $isTaken = or $isTaken (not $migration.endpoints) (toJson $migration.endpoints | contains $name) -}}
+{{- end -}}
+{{- $isTaken = or $isTaken (toJson ($kvorum.service).aliases | contains (printf "\"name\":%q" $name)) -}}
+{{- if and (ne (toJson (.Values.service.headless).enabled) "false") (le (len $name) 63) (not $isTaken) }}{{ $name }}{{ end -}}
+{{- end -}}
+
 {{/* Returns a JSON list. Bitnami's chart takes both names and objects. */}}
 {{- define "kvorum-etcd.pullSecrets" -}}
 {{- $secrets := list -}}
-{{- range concat ((.Values.global).imagePullSecrets | default list) (.Values.image.pullSecrets | default list) -}}
+{{- $permissions := .Values.volumePermissions | default dict -}}
+{{- $extra := and $permissions.enabled ($permissions.image).pullSecrets | default list -}}
+{{- $global := (.Values.global).imagePullSecrets -}}
+{{- range concat (kindIs "slice" $global | ternary $global list) (.Values.image.pullSecrets | default list) $extra -}}
 {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)) -}}
 {{- end -}}
 {{- $secrets | uniq | toJson -}}
@@ -77,6 +113,7 @@ Returns JSON that says where the root password is:
   secret, key   the Secret that holds it; empty if the operator generates it
   data          the base64 password, if this chart writes that Secret
   published     the operator copies it into the Secret that parent charts read
+  problem       why the password cannot be read
 A generated password comes from the operator, so rendering is repeatable without access to Kubernetes. Helm and the
 operator cannot take over each other's Secret, so the one that created it keeps it.
 */}}
@@ -96,7 +133,7 @@ operator cannot take over each other's Secret, so the one that created it keeps 
 {{- end -}}
 {{- $data := $rbac.rootPassword | default "" | b64enc | default (get ($live.data | default dict) $password.key) -}}
 {{- if and $live (not $data) -}}
-{{- fail (printf "Secret %s has no key %s: set auth.rbac.existingSecretPasswordKey or auth.rbac.rootPassword" $name $password.key) -}}
+{{- $_ := set $password "problem" (printf "Secret %s has no key %s: set auth.rbac.existingSecretPasswordKey or auth.rbac.rootPassword" $name $password.key) -}}
 {{- end -}}
 {{- $_ := set $password "published" $published -}}
 {{- if $data -}}

@@ -1,4 +1,17 @@
-{{/* Translates Bitnami's values into the spec of a KvorumCluster. Each part is called with (list root spec) and edits the spec. */}}
+{{/*
+Translates Bitnami's values into the spec of a KvorumCluster. Each part is called with (list context spec), edits the spec and prints
+one line per problem. The context comes from kvorum-etcd.load.
+*/}}
+
+{{- define "kvorum-etcd.spec" -}}
+{{- $root := index . 0 -}}
+{{- $spec := index . 1 -}}
+{{- range list "fields" "env" "security" "network" "migration" -}}
+  {{- include (printf "kvorum-etcd.spec.%s" .) (list $root $spec) -}}
+{{- end -}}
+{{- include "kvorum-etcd.spec.merge" (list $spec ($root.Values.kvorum | default dict) "kvorum") -}}
+{{- include "kvorum-etcd.spec.volumePermissions" . -}}
+{{- end -}}
 
 {{/* Sets a field unless the value is empty. Called with (list spec "a.b.c" value). */}}
 {{- define "kvorum-etcd.put" -}}
@@ -23,7 +36,7 @@
 {{- $common := $v.commonLabels | default dict -}}
 {{- range $path, $value := dict
   "replicas" (int $v.replicaCount | default 1)
-  "image" (include "kvorum-etcd.image" (list $root $v.image))
+  "image" (include "kvorum-etcd.serverImage" $root)
   "autoCompaction.mode" ($v.autoCompactionMode | default "" | title)
   "autoCompaction.retention" (kindIs "string" $retention | ternary $retention (int64 $retention | toString))
   "storage.size" $v.persistence.size
@@ -81,10 +94,9 @@
 {{- end -}}
 {{- range $v.extraEnvVars -}}
   {{- $field := get $fields .name -}}
-  {{- if $field -}}
-    {{- if not (and (kindIs "string" .value) (regexMatch "^[1-9][0-9]{0,17}$" (toString .value))) -}}
-      {{- fail (printf "extraEnvVars sets %s to %s: use a positive number in quotes" .name (toJson .value)) -}}
-    {{- end -}}
+  {{- if and $field (not (and (kindIs "string" .value) (regexMatch "^[1-9][0-9]{0,17}$" (toString .value)))) }}
+extraEnvVars sets {{ .name }} to {{ toJson .value }}: use a positive number in quotes
+  {{- else if $field -}}
     {{- include "kvorum-etcd.put" (list $spec $field (eq $field "storage.quota" | ternary .value (int64 .value))) -}}
   {{- else if ne .name "ALLOW_NONE_AUTHENTICATION" -}}
     {{- $env = append $env . -}}
@@ -104,7 +116,10 @@
     {{- $_ = set $spec.auth "rootPasswordSecretRef" (dict "name" . "key" $password.key) -}}
   {{- end -}}
   {{- if $password.published -}}
-    {{- $_ = set $spec "connectionSecrets" (list (dict "name" $name "user" "root" "keys" (dict "password" $password.key))) -}}
+    {{- $entry := dict "name" $name "user" "root" "keys" (dict "password" $password.key) -}}
+    {{- /* Without lookup, the chart cannot see a Secret that it wrote while rootPassword was set. */ -}}
+    {{- include "kvorum-etcd.put" (list $entry "importPassword" (not $password.secret)) -}}
+    {{- $_ = set $spec "connectionSecrets" (list $entry) -}}
   {{- end -}}
 {{- end -}}
 {{- $client := $root.Values.auth.client | default dict -}}
@@ -117,6 +132,74 @@
     {{- $_ := set $tls "dnsNames" (list $name $host (printf "%s.svc" $host) (printf "%s.svc.%s" $host $domain)) -}}
   {{- end -}}
   {{- $_ := set $spec "tls" $tls -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The policy admits the same clients as that of Bitnami's chart. */}}
+{{- define "kvorum-etcd.spec.network" -}}
+{{- $root := index . 0 -}}
+{{- $spec := index . 1 -}}
+{{- $name := include "common.names.fullname" $root -}}
+{{- with include "kvorum-etcd.headless" $root -}}
+  {{- include "kvorum-etcd.put" (list $spec "service.aliases" (list (dict "name" . "memberPrefix" $name))) -}}
+{{- end -}}
+{{- $policy := $root.Values.networkPolicy -}}
+{{- $allPods := dict "namespaceSelector" dict -}}
+{{- if or (not (include "kvorum-etcd.content" $policy)) (eq (toJson $policy.enabled) "false") -}}
+{{- else if eq (toJson $policy.allowExternal) "false" -}}
+  {{- $clients := list (dict "podSelector" (dict "matchLabels" (dict (print $name "-client") "true"))) -}}
+  {{- with $policy.ingressNSMatchLabels -}}
+    {{- $peer := dict "namespaceSelector" (dict "matchLabels" .) -}}
+    {{- include "kvorum-etcd.put" (list $peer "podSelector.matchLabels" $policy.ingressNSPodMatchLabels) -}}
+    {{- $clients = append $clients $peer -}}
+  {{- end -}}
+  {{- include "kvorum-etcd.put" (list $spec "networkPolicy.clients" $clients) -}}
+  {{- include "kvorum-etcd.put" (list $spec "networkPolicy.metrics" (and $root.Values.metrics.enabled (list $allPods))) -}}
+{{- else if not (kindIs "map" ($root.Values.kvorum).networkPolicy) -}}
+  {{- /* Added to kvorum.networkPolicy, these would defeat it. */ -}}
+  {{- $everyone := list $allPods (dict "ipBlock" (dict "cidr" "0.0.0.0/0")) (dict "ipBlock" (dict "cidr" "::/0")) -}}
+  {{- include "kvorum-etcd.put" (list $spec "networkPolicy.clients" $everyone) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Runs last, because the value kvorum can also set the members' user. */}}
+{{- define "kvorum-etcd.spec.volumePermissions" -}}
+{{- $root := index . 0 -}}
+{{- $spec := index . 1 -}}
+{{- $settings := $root.Values.volumePermissions -}}
+{{- if $settings.enabled -}}
+  {{- $image := deepCopy $settings.image -}}
+  {{- if not $image.repository -}}
+    {{- $_ := set $image "registry" ($image.registry | default "docker.io") -}}
+    {{- $_ = set $image "repository" "library/busybox" -}}
+  {{- end -}}
+  {{- /* A parent chart that only moves Bitnami's image relies on Bitnami's default tag. */ -}}
+  {{- $_ := set $image "tag" ($image.tag | default (base $image.repository | get (dict "busybox" "1.37" "os-shell" "12-debian-12-r50"))) -}}
+  {{- if not (or $image.tag $image.digest) }}
+volumePermissions.image.tag is empty: set the tag of {{ $image.repository }}
+  {{- end -}}
+  {{- $pod := $spec.pod | default dict -}}
+  {{- $ids := dict "runAsUser" 65532 "runAsGroup" 65532 -}}
+  {{- range list $pod.securityContext $pod.containerSecurityContext -}}
+    {{- if kindIs "map" . -}}
+      {{- range $key, $id := pick . "runAsUser" "runAsGroup" "fsGroup" -}}
+        {{- if not (kindIs "invalid" $id) }}{{ $_ = set $ids $key $id }}{{ end -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+  {{- $owner := printf "%d:%d" (int64 $ids.runAsUser) (hasKey $ids "fsGroup" | ternary $ids.fsGroup $ids.runAsGroup | int64) -}}
+  {{- $container := dict
+    "name" "volume-permissions"
+    "image" (include "kvorum-etcd.image" (list $root $image))
+    "imagePullPolicy" ($image.pullPolicy | default "IfNotPresent")
+    "command" (list "chown" "-R" "-h" $owner "/volume")
+    "volumeMounts" (list (dict "name" "data" "mountPath" "/volume"))
+    "securityContext" (dict "runAsUser" 0 "runAsNonRoot" false "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true
+      "capabilities" (dict "drop" (list "ALL") "add" (list "CHOWN" "DAC_OVERRIDE")))
+  -}}
+  {{- include "kvorum-etcd.put" (list $container "resources" $settings.resources) -}}
+  {{- $others := kindIs "slice" $pod.initContainers | ternary $pod.initContainers list -}}
+  {{- include "kvorum-etcd.put" (list $spec "pod.initContainers" (prepend $others $container)) -}}
 {{- end -}}
 {{- end -}}
 
@@ -133,6 +216,9 @@
     {{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" $scheme $name . $domain) -}}
   {{- end -}}
   {{- $credentials := $migration.credentialsSecret | default (include "kvorum-etcd.sourceSecret" $root) -}}
+  {{- if and (include "kvorum-etcd.sourceSecret" $root) (not (include "kvorum-etcd.password" $root | fromJson).data) }}
+migration.credentialsSecret is empty, and the old etcd's password is unknown: set auth.rbac.rootPassword, or name a Secret with username and password
+  {{- end -}}
   {{- include "kvorum-etcd.put" (list $spec "bootstrap.migrate.endpoints" ($migration.endpoints | default $endpoints)) -}}
   {{- include "kvorum-etcd.put" (list $spec "bootstrap.migrate.credentialsSecret" $credentials) -}}
   {{- include "kvorum-etcd.put" (list $spec "bootstrap.migrate.tls" $migration.tls) -}}
@@ -143,9 +229,6 @@
 {{- define "kvorum-etcd.sourceSecret" -}}
 {{- $migration := .Values.migration -}}
 {{- if and $migration.enabled (not $migration.cutOver) (not $migration.credentialsSecret) (include "kvorum-etcd.hasAuth" .) -}}
-  {{- if not (include "kvorum-etcd.password" . | fromJson).data -}}
-    {{- fail "migration.credentialsSecret is empty, and the old etcd's password is unknown: set auth.rbac.rootPassword, or name a Secret with username and password" -}}
-  {{- end -}}
   {{- include "kvorum-etcd.cluster" . }}-source
 {{- end -}}
 {{- end -}}
@@ -163,8 +246,8 @@
     {{- include "kvorum-etcd.spec.merge" (list $held $value (printf "%s.%s" $path $key)) -}}
   {{- else if and (kindIs "slice" $held) (kindIs "slice" $value) -}}
     {{- $_ := set $target $key (concat $held $value) -}}
-  {{- else if ne (toJson $held) (toJson $value) -}}
-    {{- fail (printf "%s.%s is %s, but another value of this chart sets it to %s: remove it and change that value" $path $key (toJson $value) (toJson $held)) -}}
+  {{- else if ne (toJson $held) (toJson $value) }}
+{{ $path }}.{{ $key }} is {{ toJson $value }}, but another value of this chart sets it to {{ toJson $held }}: remove it and change that value
   {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -1,11 +1,9 @@
+{{- /* validate.yaml has reported the problems that these print. */ -}}
+{{- $context := dict }}
 {{- $spec := dict }}
-{{- range list "fields" "env" "security" "migration" }}
-{{- include (printf "kvorum-etcd.spec.%s" .) (list $ $spec) }}
-{{- end }}
-{{- $spec = deepCopy $spec }}
-{{- include "kvorum-etcd.spec.merge" (list $spec (.Values.kvorum | default dict) "kvorum") }}
-{{- include "kvorum-etcd.check.spec" (list . $spec) }}
-{{- $annotations := dict }}
+{{- $_ := include "kvorum-etcd.load" (list . $context) }}
+{{- $_ = include "kvorum-etcd.spec" (list $context $spec) }}
+{{- $annotations := dict "kvorum.dev/chart" $context.Path }}
 {{- if .Values.operator.enabled }}
 {{- $_ := set $annotations "kvorum.dev/operator-name" (include "kvorum-etcd.operator" .) }}
 {{- end -}}

@@ -6,7 +6,7 @@ env:
   - {name: KVORUM_OPERATOR_NAME, value: {{ $name }}}
   - {name: KVORUM_LEASE_NAME, value: {{ $name }}}
   - {name: KVORUM_WATCH_NAMESPACES, value: {{ toJson .Release.Namespace }}}
-  - {name: KVORUM_SERVER_IMAGE, value: {{ include "kvorum-etcd.image" (list . .Values.image) | toJson }}}
+  - {name: KVORUM_SERVER_IMAGE, value: {{ include "kvorum-etcd.serverImage" . | toJson }}}
   - {name: KVORUM_IMAGE_PULL_POLICY, value: {{ .Values.image.pullPolicy | default "IfNotPresent" }}}
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
   - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
@@ -30,7 +30,13 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 {{ $metadata }}
 rules:
-  {{- include "kvorum.rules" . | nindent 2 }}
+  {{- /* A namespace's admin may not write EndpointSlices by default, and so cannot grant that. */}}
+  {{- $writesSlices := or (ne (toJson (.Values.service.headless).enabled) "false") (toJson .Values.kvorum | contains "memberPrefix") }}
+  {{- range include "kvorum.rules" . | fromYamlArray }}
+  {{- if or $writesSlices (not (and (has "endpointslices" .resources) (has "create" .verbs))) }}
+  - {{ toJson . }}
+  {{- end }}
+  {{- end }}
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]

@@ -1,5 +1,7 @@
 {{- /* Helm owns this Service, so it keeps its addresses when a release moves from Bitnami's chart. */ -}}
-{{- $service := .Values.service }}
+{{- $context := dict }}
+{{- $_ := include "kvorum-etcd.load" (list . $context) }}
+{{- $service := $context.Values.service }}
 {{- $selector := dict "kvorum.dev/cluster" (include "kvorum-etcd.cluster" .) "kvorum.dev/role" "voter" }}
 {{- if and .Values.migration.enabled (not .Values.migration.cutOver) }}
 {{- $bitnami := dict "app.kubernetes.io/name" (.Values.nameOverride | default .Chart.Name) "app.kubernetes.io/instance" .Release.Name }}
@@ -9,16 +11,19 @@ apiVersion: v1
 kind: Service
 {{ include "kvorum-etcd.metadata" (list . (include "common.names.fullname" .) $service.annotations) }}
 spec:
-  {{- range $field, $value := pick $service "type" "clusterIP" "externalTrafficPolicy" "loadBalancerClass" "loadBalancerSourceRanges" }}
+  {{- range $field, $value := pick $service "type" "clusterIP" "externalIPs" "externalTrafficPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "sessionAffinity" "sessionAffinityConfig" }}
   {{- if $value }}
   {{ $field }}: {{ toJson $value }}
   {{- end }}
   {{- end }}
   selector: {{ toJson $selector }}
   ports:
-    - name: client
+    - name: {{ $service.clientPortNameOverride | default "client" | toJson }}
       port: {{ include "kvorum-etcd.port" . }}
       targetPort: client
-      {{- with ($service.nodePorts).client }}
+      {{- with $service.nodePorts.client | default $service.nodePorts.clientPort }}
       nodePort: {{ int . }}
       {{- end }}
+    {{- range $service.extraPorts }}
+    - {{ toJson . }}
+    {{- end }}

@@ -1,27 +1,25 @@
-{{- /* Helm renders the files in reverse order of their names, so these checks run first. Each stage needs the previous one. */ -}}
-{{- $accepted := .Files.Get "files/accepted-values.yaml" | fromYaml }}
-{{- $parents := kindIs "slice" .Values.parentValues | ternary .Values.parentValues list }}
-{{- $problems := include "kvorum-etcd.check.names" (list .Values $accepted "" $parents) }}
-{{- if not $problems }}
-{{- $problems = include "kvorum-etcd.check.sections" . }}
-{{- end }}
-{{- if not $problems }}
+{{- /* Helm renders the files in reverse order of their names, so these checks run first. */ -}}
+{{- $context := dict }}
+{{- $spec := dict }}
+{{- $problems := include "kvorum-etcd.load" (list . $context) }}
 {{- range list "general" "security" "env" }}
-{{- $problems = print $problems (include (print "kvorum-etcd.check." .) $) }}
+{{- $problems = print $problems (include (print "kvorum-etcd.check." .) $context) }}
 {{- end }}
-{{- end }}
+{{- $problems = print $problems (include "kvorum-etcd.spec" (list $context $spec)) }}
+{{- $problems = print $problems (include "kvorum-etcd.check.spec" (list $context $spec)) }}
 {{- /* Without access to Kubernetes, as in `helm template`, lookup finds nothing. */}}
-{{- if not $problems }}
 {{- $cluster := dict }}
 {{- if .Capabilities.APIVersions.Has "kvorum.dev/v1alpha1" }}
-{{- $cluster = lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-etcd.cluster" .) }}
+{{- $cluster = lookup "kvorum.dev/v1alpha1" "KvorumCluster" .Release.Namespace (include "kvorum-etcd.cluster" $context) }}
 {{- else if and .Release.IsUpgrade (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") }}
-{{- $problems = "\nKvorum's CRDs are missing, and helm upgrade does not install CRDs: run `helm show crds CHART | kubectl apply --server-side --field-manager=helm -f -` with the chart kvorum-etcd" }}
+{{- $problems = print $problems "\nKvorum's CRDs are missing, and helm upgrade does not install CRDs: run `helm show crds CHART | kubectl apply --server-side --field-manager=helm -f -` with the chart kvorum-etcd" }}
 {{- end }}
-{{- $problems = print $problems (include "kvorum-etcd.check.source" (list . $cluster)) }}
-{{- if and .Values.operator.enabled .Values.operator.clusterRole (not (dig "metadata" "annotations" "kvorum.dev/operator-name" "" $cluster)) }}
-{{- $problems = print $problems (include "kvorum-etcd.check.operators" .) }}
+{{- range list "source" "names" }}
+{{- $problems = print $problems (include (print "kvorum-etcd.check." .) (list $context $cluster)) }}
 {{- end }}
+{{- $operator := $context.Values.operator }}
+{{- if and $operator.enabled $operator.clusterRole (not (dig "metadata" "annotations" "kvorum.dev/operator-name" "" $cluster)) }}
+{{- $problems = print $problems (include "kvorum-etcd.check.operators" $context) }}
 {{- end }}
 {{- with $problems }}
 {{- fail (printf "cannot install the chart %s:%s" $.Chart.Name (replace "\n" "\n- " .)) }}
