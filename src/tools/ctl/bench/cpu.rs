@@ -1,12 +1,16 @@
 //! CPU time of processes, and which processes serve an endpoint, both as the kernel tells under `/proc`.
+//!
+//! On a system without `/proc`, such as macOS, no server is found and its CPU time is unknown.
 
 use std::collections::HashSet;
 use std::fs;
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
+
 /// User and system time so far.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Usage {
+pub struct Usage {
     servers: Duration,
     own: Duration,
     /// How many of the servers' processes could be read.
@@ -15,19 +19,19 @@ pub(super) struct Usage {
 
 /// Time used between two moments.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Used {
+pub struct Used {
     /// `None` when no server's process is known.
     pub servers: Option<Duration>,
     pub own: Duration,
 }
 
 impl Usage {
-    pub(super) fn now(servers: &[u32]) -> Usage {
+    pub fn now(servers: &[u32]) -> Usage {
         let times: Vec<_> = servers.iter().filter_map(|pid| time_of(&pid.to_string())).collect();
-        Usage { servers: times.iter().sum(), count: times.len(), own: time_of("self").unwrap_or_default() }
+        Usage { servers: times.iter().sum(), count: times.len(), own: own_time() }
     }
 
-    pub(super) fn since(&self, before: &Usage) -> Used {
+    pub fn since(&self, before: &Usage) -> Used {
         let whole = self.count > 0 && self.count == before.count;
         Used {
             servers: whole.then(|| self.servers.saturating_sub(before.servers)),
@@ -36,24 +40,10 @@ impl Usage {
     }
 }
 
-/// Returns a process's resident memory, including mapped files.
-pub(super) fn resident_bytes(pid: u32) -> Option<u64> {
-    Some(read_counter(pid, "status", "VmRSS:")? * 1024)
-}
-
-/// Returns the resident memory that is not backed by a file.
-pub(super) fn anonymous_bytes(pid: u32) -> Option<u64> {
-    Some(read_counter(pid, "status", "RssAnon:")? * 1024)
-}
-
-/// Returns the bytes that a process has caused to be written to storage.
-pub(super) fn written_bytes(pid: u32) -> Option<u64> {
-    read_counter(pid, "io", "write_bytes:")
-}
-
-fn read_counter(pid: u32, file: &str, label: &str) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
-    text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
+/// Asks the system for this process's time if there is no `/proc`.
+fn own_time() -> Duration {
+    let clock = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+    time_of("self").unwrap_or_else(clock)
 }
 
 fn time_of(pid: &str) -> Option<Duration> {
@@ -105,6 +95,7 @@ fn host_and_port(endpoint: &str) -> Option<(String, u16)> {
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,6 +114,5 @@ mod tests {
             used.servers.is_some_and(|time| time > Duration::ZERO) && used.own > Duration::ZERO,
             "{used:?}"
         );
-        assert!(resident_bytes(me).unwrap() > 1 << 20);
     }
 }

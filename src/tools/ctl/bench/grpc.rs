@@ -19,7 +19,7 @@ const PREFIX_BYTES: usize = 5;
 type BodyFrame = Result<Frame<Bytes>, Infallible>;
 type Body = Either<Full<Bytes>, StreamBody<mpsc::UnboundedReceiver<BodyFrame>>>;
 
-pub(super) struct Connection {
+pub struct Connection {
     send: SendRequest<Body>,
     origin: String,
     headers: HeaderMap,
@@ -27,7 +27,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects with the client's TLS settings and current token.
-    pub(super) async fn open(client: &Client) -> Result<Connection, String> {
+    pub async fn open(client: &Client) -> Result<Connection, String> {
         let (stream, origin, mut headers) = client.dial_http2().await.map_err(|error| error.to_string())?;
         headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         headers.insert(http::header::TE, HeaderValue::from_static("trailers"));
@@ -43,7 +43,7 @@ impl Connection {
     }
 
     /// Returns a method of the `etcdserverpb` package, such as `KV/Put`.
-    pub(super) fn method(&self, name: &str) -> Result<Method, String> {
+    pub fn method(&self, name: &str) -> Result<Method, String> {
         let uri =
             format!("{}/etcdserverpb.{name}", self.origin).parse().map_err(|error| format!("{error}"))?;
         Ok(Method { send: self.send.clone(), uri, headers: self.headers.clone() })
@@ -51,7 +51,7 @@ impl Connection {
 }
 
 /// One RPC on one connection.
-pub(super) struct Method {
+pub struct Method {
     send: SendRequest<Body>,
     uri: Uri,
     headers: HeaderMap,
@@ -59,7 +59,7 @@ pub(super) struct Method {
 
 impl Method {
     /// Sends a framed message and returns the undecoded response.
-    pub(super) async fn call(&mut self, framed: Bytes) -> Result<Collected<Bytes>, String> {
+    pub async fn call(&mut self, framed: Bytes) -> Result<Collected<Bytes>, String> {
         let (head, body) = self.start(Either::Left(Full::new(framed))).await?.into_parts();
         let body = body.collect().await.map_err(|error| error.to_string())?;
         check_status(body.trailers().unwrap_or(&head.headers))?;
@@ -138,7 +138,7 @@ fn decode<A: Message + Default>(framed: Bytes) -> Result<A, String> {
 }
 
 /// Encodes a message with its prefix.
-pub(super) fn frame(message: &impl Message) -> Bytes {
+pub fn frame(message: &impl Message) -> Bytes {
     let size = message.encoded_len();
     let mut out = BytesMut::with_capacity(PREFIX_BYTES + size);
     out.put_u8(0);

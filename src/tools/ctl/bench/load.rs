@@ -14,7 +14,7 @@ use super::operation::{Operation, Worker};
 
 /// An operation, with its concurrency and limits.
 #[derive(Clone, Debug)]
-pub(super) struct Load {
+pub struct Load {
     pub operation: Operation,
     pub connections: usize,
     pub clients: usize,

@@ -2,12 +2,14 @@
 //!
 //! flags -> [`load::Load`] -> [`load::run`] with CPU counted around it -> [`report::Report`] -> text or JSON.
 //! Requests per second depend on the machine and on what else it does; CPU per operation is the figure to trust.
+//!
+//! The public items are the load generator, which `kvorum-bench` also uses.
 
-mod cpu;
-mod grpc;
-mod load;
-mod operation;
-mod report;
+pub mod cpu;
+pub mod grpc;
+pub mod load;
+pub mod operation;
+pub mod report;
 mod versus;
 
 use std::time::Duration;
@@ -19,12 +21,12 @@ use load::Load;
 use operation::Operation;
 use report::Report;
 
-use super::fail::{Exit, Failure};
+use super::fail::Failure;
 use super::{Session, block_on, kv, print};
 
-pub(super) use versus::versus_etcd;
+pub(crate) use versus::versus_etcd;
 
-pub(super) fn put(session: Session) -> Result<(), Failure> {
+pub(crate) fn put(session: Session) -> Result<(), Failure> {
     let flags = &session.flags;
     let operation = Operation::Put {
         key_size: positive(&session, "key-size")?,
@@ -35,7 +37,7 @@ pub(super) fn put(session: Session) -> Result<(), Failure> {
     block_on(measure_and_print(session, operation))
 }
 
-pub(super) fn range(session: Session) -> Result<(), Failure> {
+pub(crate) fn range(session: Session) -> Result<(), Failure> {
     let (key, range_end) = match session.args() {
         [key] => (key.clone(), Vec::new()),
         [key, end] => (key.clone(), end.clone()),
@@ -65,39 +67,41 @@ async fn measure_and_print(mut session: Session, operation: Operation) -> Result
         per_second: u64::try_from(flags.int("rate")).map_err(|_| below_zero("rate"))?,
     };
     let target = match flags.bool("target-leader") {
-        true => leader(&client).await?,
+        true => find_leader(&client)
+            .await?
+            .ok_or_else(|| Failure::failed("no endpoint is the leader; list all members in --endpoints"))?,
         false => client.clone(),
     };
     let servers = servers(&client, flags.text("server-pids"))?;
-    let report = measure(&load, &target, &servers).await?;
+    target.authenticate().await?;
+    let report = measure(&load, &target, &servers).await.map_err(Failure::failed)?;
     print(if flags.bool("json") { report.json() } else { report.text() })
 }
 
-/// Runs a load and measures its CPU time, which excludes authentication and connection setup.
-async fn measure(load: &Load, client: &Client, servers: &[u32]) -> Result<Report, Failure> {
-    client.authenticate().await?;
-    let workers = load::connect(load, client).await.map_err(|error| Failure::new(Exit::Failed, error))?;
+/// Runs a load and measures its CPU time, which excludes connection setup. The client must have authenticated.
+pub async fn measure(load: &Load, client: &Client, servers: &[u32]) -> Result<Report, String> {
+    let workers = load::connect(load, client).await?;
     let before = cpu::Usage::now(servers);
     let figures = load::run(load, workers).await;
     let used = cpu::Usage::now(servers).since(&before);
     Ok(Report::new(load, figures, used))
 }
 
-/// Returns a client for the leader's endpoint.
-async fn leader(client: &Client) -> Result<Client, Failure> {
+/// Returns a client for the leader's endpoint, if it is one of the client's.
+pub async fn find_leader(client: &Client) -> Result<Option<Client>, Error> {
     for member in client.each() {
         let status = match member.status().await {
             Ok(status) => status,
             // A member that is down does not lead.
             Err(Error::Deadline { .. } | Error::Unreachable { .. }) => continue,
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         };
         let me = status.header.map(|header| MemberId(header.member_id));
         if me == Some(MemberId(status.leader)) {
-            return Ok(member);
+            return Ok(Some(member));
         }
     }
-    Err(Failure::new(Exit::Failed, "no endpoint is the leader; list all members in --endpoints"))
+    Ok(None)
 }
 
 /// The servers' processes: those that were named, or those of this machine that listen on the endpoints' ports.

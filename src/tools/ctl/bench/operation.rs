@@ -11,14 +11,14 @@ use rand::{Rng, SeedableRng};
 use super::grpc::{Connection, Duplex, Method, frame};
 
 /// The key and value sizes of a simulated Kubernetes object.
-pub(super) const OBJECT_KEY_BYTES: usize = 48;
-pub(super) const OBJECT_BYTES: usize = 1024;
+pub const OBJECT_KEY_BYTES: usize = 48;
+pub const OBJECT_BYTES: usize = 1024;
 
 /// Long enough that no lease expires during a run.
 const LEASE_TTL_SECONDS: i64 = 24 * 3600;
 
 #[derive(Clone, Debug)]
-pub(super) enum Operation {
+pub enum Operation {
     Put {
         key_size: usize,
         value_size: usize,

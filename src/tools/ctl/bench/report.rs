@@ -9,7 +9,7 @@ use super::operation::Operation;
 
 /// The figures of one run.
 #[derive(Clone, Debug)]
-pub(super) struct Report {
+pub struct Report {
     pub work: String,
     pub requests: usize,
     pub errors: usize,

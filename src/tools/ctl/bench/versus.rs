@@ -1,183 +1,64 @@
-//! Compares three-member Kvorum and etcd clusters on this machine.
-//!
-//! Rows with the same setup share a pair of clusters, and only one cluster is under load at a time. Repeated rows
-//! alternate between the two, so that noise on the machine affects both. A failed row does not end the run.
+//! `bench versus-etcd`: runs `kvorum-bench versus-etcd`, which is a separate program.
 
-mod chart;
-mod cluster;
-mod disruption;
-mod etcd_tool;
-mod page;
-mod results;
-mod rows;
-mod sampling;
-mod security;
+use std::io::ErrorKind;
+use std::path::PathBuf;
 
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use kvorum_core::types::KVORUM_VERSION;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::Command;
 
-use cluster::Cluster;
-use results::{Results, Sample};
-use rows::{ROWS, Row, Scale, Setup, Work};
-
+use crate::Session;
 use crate::fail::{Exit, Failure};
-use crate::{Session, block_on, print, say};
+use crate::interrupt::Interrupt;
 
-/// The kernel reports CPU time in ticks of 10 ms, so a shorter turn would be too imprecise.
-const TURN_MIN: Duration = Duration::from_millis(250);
+const PROGRAM: &str = "kvorum-bench";
 
-/// What to measure, and for how long.
-struct Plan {
-    rows: Vec<&'static Row>,
-    rounds: usize,
-    /// The duration of one round of a timed row on one cluster.
-    turn: Duration,
-    scale: Scale,
-    benchmark_tool: String,
-}
-
-/// A server and its results.
-struct Contender<'a> {
-    name: &'static str,
-    binary: &'a str,
-    version: String,
-    results: Results,
-}
-
-pub(crate) fn versus_etcd(session: &Session) -> Result<(), Failure> {
-    let flags = &session.flags;
-    let rounds = super::positive(session, "rounds")?;
-    let benchmark_tool = flags.text("benchmark-tool").to_owned();
-    let plan = Plan {
-        rows: rows::select(flags.text("rows"), !benchmark_tool.is_empty()).map_err(Failure::bad_args)?,
-        rounds,
-        turn: turn_length(flags.int("seconds"), rounds).map_err(Failure::bad_args)?,
-        scale: Scale::parse(flags.text("scale")).map_err(Failure::bad_args)?,
-        benchmark_tool,
+/// Passes on those of `flags` that are set, and exits as the benchmark does.
+///
+/// The benchmark is a child and does not replace this process, because the kubectl plugin cleans up afterwards.
+pub(crate) async fn versus_etcd(session: &Session, flags: &[String]) -> Result<(), Failure> {
+    let set = flags.iter().filter(|name| session.flags.changed(name));
+    let arguments = set.map(|name| format!("--{name}={}", session.flags.display(name)));
+    let (program, mut interrupt) = (locate(), Interrupt::catch()?);
+    let mut child = match Command::new(&program).arg("versus-etcd").args(arguments).spawn() {
+        Ok(child) => child,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Err(not_installed()),
+        Err(error) => return Err(Failure::failed(format!("starting {}: {error}", program.display()))),
     };
-    let mut contenders = vec![Contender::new("kvorum", flags.text("kvorum"))?];
-    if !flags.bool("kvorum-only") {
-        contenders.push(Contender::new("etcd", flags.text("etcd"))?);
-    }
-    let outcome = block_on(async {
-        // An interrupt drops the clusters, which cleans them up.
+    let status = loop {
         tokio::select! {
-            () = compete(&mut contenders, &plan) => Ok(()),
-            () = interrupted() => Err(Failure::failed("interrupted")),
-        }
-    });
-    if contenders.iter().any(|contender| contender.results.has_samples()) {
-        publish(flags.text("out"), &contenders, &plan)?;
-    }
-    outcome?;
-    let has_failed = |id: &&str| contenders.iter().any(|contender| contender.results.error(id).is_some());
-    let failed: Vec<_> = plan.rows.iter().map(|row| row.id).filter(has_failed).collect();
-    if failed.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::failed(format!("failed rows: {}", failed.join(","))))
-    }
-}
-
-/// Writes the page to `file`. Prints it instead if there is no file or it cannot be written.
-fn publish(file: &str, contenders: &[Contender<'_>], plan: &Plan) -> Result<(), Failure> {
-    let tables = page::render(contenders, plan);
-    if file.is_empty() {
-        return print(page::update_page("", &tables));
-    }
-    let chart = match contenders {
-        [kvorum, etcd] => chart::render(&kvorum.results, &etcd.results, plan.scale),
-        _ => None,
-    };
-    page::write_page(file, &tables, chart).or_else(|error| {
-        print(page::update_page("", &tables))?;
-        Err(Failure::failed(format!("writing {file}: {error}")))
-    })
-}
-
-/// Divides `seconds` among the turns of a full run, so that a partial run gives comparable figures.
-fn turn_length(seconds: i64, rounds: usize) -> Result<Duration, String> {
-    let timed = ROWS.iter().filter(|row| row.is_timed()).count();
-    let turns = u32::try_from(rounds.saturating_mul(2 * timed)).unwrap_or(u32::MAX);
-    let turn = Duration::from_secs(u64::try_from(seconds).unwrap_or_default()) / turns;
-    if turn < TURN_MIN {
-        let least = (TURN_MIN * turns).as_secs_f64().ceil();
-        return Err(format!("--seconds {seconds} is too short for {rounds} rounds; use at least {least}"));
-    }
-    Ok(turn)
-}
-
-async fn compete(contenders: &mut [Contender<'_>], plan: &Plan) {
-    let start = Instant::now();
-    for rows in plan.rows.chunk_by(|a, b| a.setup == b.setup) {
-        say(&format!("{} s: starting clusters for {}\n", start.elapsed().as_secs(), rows[0].setup.title()));
-        let mut running = Vec::new();
-        for contender in contenders.iter_mut() {
-            match contender.start(rows, plan).await {
-                Ok(cluster) => running.push((cluster, contender)),
-                Err(failure) => rows.iter().for_each(|row| contender.record(row, Err(failure.clone()))),
-            }
-        }
-        // Adjacent timed rows are interleaved, which spreads each row's rounds over a longer time.
-        for rows in rows.chunk_by(|a, b| a.is_timed() && b.is_timed()) {
-            for _ in 0..rows[0].rounds(plan.rounds) {
-                for row in rows {
-                    for (cluster, contender) in &mut running {
-                        contender.take_turn(cluster, row, plan).await;
-                    }
+            status = child.wait() => break status?,
+            // The benchmark then stops its clusters and writes the results so far.
+            () = interrupt.wait() => {
+                if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+                    let _ = kill_process(pid, Signal::TERM);
                 }
-                // Neither server always goes first.
-                running.reverse();
             }
         }
-    }
-    say(&format!("{} s: finished\n", start.elapsed().as_secs()));
-}
-
-impl<'a> Contender<'a> {
-    fn new(name: &'static str, binary: &'a str) -> Result<Self, Failure> {
-        Ok(Contender { name, binary, version: version(binary)?, results: Results::default() })
-    }
-
-    /// Starts a cluster for `rows` and loads its initial data.
-    async fn start(&mut self, rows: &[&Row], plan: &Plan) -> Result<Cluster, Failure> {
-        let setup = rows[0].setup;
-        let mut cluster = Cluster::start(self.name, self.binary, setup == Setup::Secure, plan.scale).await?;
-        let sample = sampling::take(&mut cluster, setup, &Work::Fill, plan).await?;
-        if let Work::Fill = rows[0].work {
-            self.record(rows[0], Ok(sample));
-        }
-        Ok(cluster)
-    }
-
-    async fn take_turn(&mut self, cluster: &mut Cluster, row: &Row, plan: &Plan) {
-        if self.results.error(row.id).is_none() {
-            self.record(row, sampling::take(cluster, row.setup, &row.work, plan).await);
-        }
-    }
-
-    fn record(&mut self, row: &Row, outcome: Result<Sample, Failure>) {
-        let outcome = outcome.map_err(|failure| failure.message().to_owned());
-        let text = outcome.as_ref().map_or_else(|error| format!("FAILED: {error}"), results::describe);
-        say(&format!("  {:<17} {:<6} {text}\n", row.id, self.name));
-        self.results.record(row.id, outcome);
+    };
+    match status.code().and_then(|code| u8::try_from(code).ok()) {
+        Some(0) => Ok(()),
+        Some(code) => Err(Failure::silent(Exit::Child(code))),
+        None => Err(Failure::failed(format!("{PROGRAM} ended with {status}"))),
     }
 }
 
-fn version(binary: &str) -> Result<String, Failure> {
-    let output = Command::new(binary).arg("--version").stdin(Stdio::null()).output();
-    let output =
-        output.map_err(|error| Failure::new(Exit::Failed, format!("starting {binary:?}: {error}")))?;
-    Ok(page::version_line(&String::from_utf8_lossy(&output.stdout)).to_owned())
+/// Returns the program beside this one, or else its bare name for a search of PATH.
+fn locate() -> PathBuf {
+    let beside = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
+    beside.filter(|path| path.is_file()).unwrap_or_else(|| PROGRAM.into())
 }
 
-async fn interrupted() {
-    use tokio::signal::unix::{SignalKind, signal};
-    match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
-        (Ok(mut interrupt), Ok(mut terminate)) => {
-            tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
-        }
-        // Without handlers the signals end the program by themselves.
-        _ => std::future::pending().await,
-    }
+fn not_installed() -> Failure {
+    let arch = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let platform = if cfg!(target_os = "linux") { "" } else { ". It runs only on Linux" };
+    Failure::failed(format!(
+        "bench versus-etcd needs the program {PROGRAM}, which is neither beside this program nor on PATH. \
+         Unpack the release file {PROGRAM}-{KVORUM_VERSION}-linux-{arch}.tar.gz, or run \
+         `cargo install --locked --path . --bin {PROGRAM}` in Kvorum's source{platform}"
+    ))
 }

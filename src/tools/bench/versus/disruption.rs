@@ -5,17 +5,18 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use anyhow::{Error, Result, anyhow};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kvorum_client::Client;
+use kvorum_ctl::bench::grpc::{Connection, frame};
 use kvorum_proto::etcdserverpb as pb;
 use tokio::time::{interval, sleep, timeout};
 
-use super::cluster::Cluster;
 use super::results::{Metric, Sample};
 use super::rows::{READ_KEY, VALUE_BYTES};
-use crate::bench::grpc::{Connection, frame};
-use crate::fail::Failure;
+use super::{MEMBERS, leader};
+use crate::cluster::Cluster;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,8 +25,8 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
 /// Kills a follower, and measures the time from its start to its first linearizable read.
-pub(super) async fn restart(cluster: &mut Cluster) -> Result<Sample, Failure> {
-    let [_, follower, _] = cluster.roles().await?;
+pub(super) async fn restart(cluster: &mut Cluster) -> Result<Sample> {
+    let [_, follower, _] = roles(cluster).await?;
     let client = client_of(cluster, follower)?;
     let member = &mut cluster.members[follower];
     member.kill();
@@ -39,16 +40,16 @@ pub(super) async fn restart(cluster: &mut Cluster) -> Result<Sample, Failure> {
 }
 
 /// Kills the leader, and measures the time until a follower acknowledges a write.
-pub(super) async fn fail_over(cluster: &mut Cluster) -> Result<Sample, Failure> {
+pub(super) async fn fail_over(cluster: &mut Cluster) -> Result<Sample> {
     sleep(QUIET_TIME).await;
-    let [leader, follower, _] = cluster.roles().await?;
+    let [leader, follower, _] = roles(cluster).await?;
     let connection = connect_and_write(&client_of(cluster, follower)?).await?;
     let start = Instant::now();
     cluster.members[leader].kill();
     let outcome = timeout(FAILOVER_TIMEOUT, write_until_acknowledged(&connection)).await;
     let elapsed = start.elapsed();
     cluster.repair().await?;
-    outcome.map_err(|_| Failure::failed(format!("no write succeeded within {FAILOVER_TIMEOUT:?}")))?;
+    outcome.map_err(|_| anyhow!("no write succeeded within {FAILOVER_TIMEOUT:?}"))?;
     Ok([(Metric::Elapsed, millis(elapsed))].into())
 }
 
@@ -65,8 +66,8 @@ async fn write_until_acknowledged(connection: &Connection) {
 }
 
 /// Compacts the store, then defragments a follower while one client writes through that follower.
-pub(super) async fn defragment(cluster: &Cluster, call_timeout: Duration) -> Result<Sample, Failure> {
-    let [_, follower, _] = cluster.roles().await?;
+pub(super) async fn defragment(cluster: &Cluster, call_timeout: Duration) -> Result<Sample> {
+    let [_, follower, _] = roles(cluster).await?;
     let client = client_of(cluster, follower)?.with_call_timeout(call_timeout);
     let connection = connect_and_write(&client).await?;
     let revision = client.status().await?.header.map_or(0, |header| header.revision);
@@ -78,7 +79,7 @@ pub(super) async fn defragment(cluster: &Cluster, call_timeout: Duration) -> Res
         let start = Instant::now();
         client.defragment().await?;
         is_done.set(true);
-        Ok::<_, Failure>(start.elapsed())
+        anyhow::Ok(start.elapsed())
     };
     let (elapsed, gap) =
         tokio::try_join!(defragment, async { Ok(longest_gap(&connection, &is_done).await) })?;
@@ -103,7 +104,15 @@ async fn longest_gap(connection: &Connection, is_done: &Cell<bool>) -> Duration 
     longest
 }
 
-fn client_of(cluster: &Cluster, member: usize) -> Result<Client, Failure> {
+/// Returns the indexes of the leader and the two followers, in that order.
+async fn roles(cluster: &Cluster) -> Result<[usize; MEMBERS]> {
+    let leader: String = leader(cluster).await?.endpoints().collect();
+    let mut indexes = std::array::from_fn(|index| index);
+    indexes.sort_by_key(|index| cluster.members[*index].endpoint != leader);
+    Ok(indexes)
+}
+
+fn client_of(cluster: &Cluster, member: usize) -> Result<Client> {
     Ok(cluster.client.only(&cluster.members[member].endpoint)?)
 }
 
@@ -112,9 +121,9 @@ async fn connect_and_read(client: &Client) -> Result<(), String> {
     Connection::open(client).await?.method("KV/Range")?.call(frame(&request)).await.map(drop)
 }
 
-async fn connect_and_write(client: &Client) -> Result<Connection, Failure> {
-    let connection = Connection::open(client).await.map_err(Failure::failed)?;
-    write(&connection).await.map_err(Failure::failed)?;
+async fn connect_and_write(client: &Client) -> Result<Connection> {
+    let connection = Connection::open(client).await.map_err(Error::msg)?;
+    write(&connection).await.map_err(Error::msg)?;
     Ok(connection)
 }
 

@@ -157,7 +157,7 @@ impl Bar {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::versus::rows::ROWS;
+    use crate::versus::rows::ROWS;
 
     #[test]
     fn every_bar_names_a_row() {

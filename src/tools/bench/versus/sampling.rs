@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use anyhow::{Error, Result, bail};
+use kvorum_ctl::bench::load::Load;
+use kvorum_ctl::bench::measure;
 use kvorum_proto::etcdserverpb as pb;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::cluster::Cluster;
 use super::results::{Metric, Sample};
 use super::rows::{self, COUNTED_REQUESTS, READ_KEY, Setup, VALUE_BYTES, Work};
-use super::{Plan, disruption, etcd_tool};
-use crate::bench::load::Load;
-use crate::bench::{cpu, leader, measure};
-use crate::fail::Failure;
+use super::{Plan, disruption, etcd_tool, leader};
+use crate::cluster::Cluster;
+use crate::output::say;
+use crate::usage::{Meter, anonymous_megabytes, resident_megabytes};
+use crate::wait::within;
 
 const FILL_TIMEOUT: Duration = Duration::from_secs(600);
 const ROW_TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,22 +25,17 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// A row fails if a larger share of its requests fails. Fewer failures are reported with the results.
 const ERROR_SHARE_MAX: f64 = 0.01;
 
-pub(super) async fn take(
-    cluster: &mut Cluster,
-    setup: Setup,
-    work: &Work,
-    plan: &Plan,
-) -> Result<Sample, Failure> {
+pub(super) async fn take(cluster: &mut Cluster, setup: Setup, work: &Work, plan: &Plan) -> Result<Sample> {
     cluster.repair().await?;
     let limit = if let Work::Fill = work { FILL_TIMEOUT } else { ROW_TIMEOUT };
     let limit = limit * plan.scale.limit_factor() + plan.turn;
-    let outcome = timeout(limit, perform(cluster, setup, work, plan)).await;
+    let outcome = within(limit, perform(cluster, setup, work, plan)).await;
     // A crash explains a failure better than the client's error does.
     cluster.check_running()?;
-    outcome.map_err(|_| Failure::failed(format!("timed out after {limit:.0?}")))?
+    outcome
 }
 
-async fn perform(cluster: &mut Cluster, setup: Setup, work: &Work, plan: &Plan) -> Result<Sample, Failure> {
+async fn perform(cluster: &mut Cluster, setup: Setup, work: &Work, plan: &Plan) -> Result<Sample> {
     let scale = plan.scale;
     match work {
         Work::Fill => {
@@ -62,9 +60,10 @@ async fn perform(cluster: &mut Cluster, setup: Setup, work: &Work, plan: &Plan) 
     }
 }
 
-async fn run(cluster: &Cluster, load: &Load) -> Result<Sample, Failure> {
-    let target = if load.connections == 1 { leader(&cluster.client).await? } else { cluster.client.clone() };
-    let report = measure(load, &target, &cluster.pids()).await?;
+async fn run(cluster: &Cluster, load: &Load) -> Result<Sample> {
+    let target = if load.connections == 1 { leader(cluster).await? } else { cluster.client.clone() };
+    target.authenticate().await?;
+    let report = measure(load, &target, &cluster.pids()).await.map_err(Error::msg)?;
     let mut sample = Sample::from([
         (Metric::Rate, report.per_second),
         (Metric::P50, report.p50_ms),
@@ -77,15 +76,15 @@ async fn run(cluster: &Cluster, load: &Load) -> Result<Sample, Failure> {
         let (errors, total) = (report.errors, report.errors + report.requests);
         let text = format!("{errors} of {total} requests failed: {error}");
         if errors as f64 > total as f64 * ERROR_SHARE_MAX {
-            return Err(Failure::failed(text));
+            bail!(text);
         }
-        crate::say(&format!("  warning: {text}\n"));
+        say(&format!("  warning: {text}"));
         sample.insert(Metric::Errors, errors as f64);
     }
     Ok(sample)
 }
 
-async fn run_counted(cluster: &Cluster, load: &Load) -> Result<Sample, Failure> {
+async fn run_counted(cluster: &Cluster, load: &Load) -> Result<Sample> {
     add_costs(cluster, load.total.unwrap_or(1), run(cluster, load)).await
 }
 
@@ -93,26 +92,19 @@ async fn run_counted(cluster: &Cluster, load: &Load) -> Result<Sample, Failure> 
 async fn add_costs(
     cluster: &Cluster,
     requests: usize,
-    load: impl Future<Output = Result<Sample, Failure>>,
-) -> Result<Sample, Failure> {
-    let pids = cluster.pids();
-    let written = || pids.iter().map(|pid| cpu::written_bytes(*pid)).sum::<Option<u64>>();
-    let (cpu_before, written_before) = (cpu::Usage::now(&pids), written());
+    load: impl Future<Output = Result<Sample>>,
+) -> Result<Sample> {
+    let meter = Meter::start(cluster.pids());
     let mut sample = load.await?;
     sleep(SETTLE_TIME).await;
-    if let Some(time) = cpu::Usage::now(&pids).since(&cpu_before).servers {
-        sample.insert(Metric::ServerCpu, time.as_secs_f64() * 1e6 / requests as f64);
-    }
-    if let Some((before, after)) = written_before.zip(written()) {
-        sample.insert(Metric::Written, after.saturating_sub(before) as f64 / 1e3 / requests as f64);
-    }
+    sample.extend(meter.cpu_seconds().map(|seconds| (Metric::ServerCpu, seconds * 1e6 / requests as f64)));
+    sample.extend(meter.written_bytes().map(|bytes| (Metric::Written, bytes / 1e3 / requests as f64)));
     Ok(sample)
 }
 
 fn memory(cluster: &Cluster) -> Sample {
-    let largest = |metric, read: fn(u32) -> Option<u64>| {
-        Some((metric, cluster.pids().into_iter().filter_map(read).max()? as f64 / 1e6))
-    };
-    let anonymous = largest(Metric::Anonymous, cpu::anonymous_bytes);
-    anonymous.into_iter().chain(largest(Metric::Resident, cpu::resident_bytes)).collect()
+    let pids = cluster.pids();
+    let figures =
+        [(Metric::Anonymous, anonymous_megabytes(&pids)), (Metric::Resident, resident_megabytes(&pids))];
+    figures.into_iter().filter_map(|(metric, megabytes)| Some((metric, megabytes.ok()?))).collect()
 }

@@ -2,12 +2,12 @@
 
 use std::process::Stdio;
 
+use anyhow::{Error, Result, anyhow};
 use kvorum_client::Client;
 use tokio::process::Command;
 
 use super::results::{Metric, Sample};
 use super::rows::{BASELINE_KEYS, KEY_BYTES, Scale, VALUE_BYTES};
-use crate::fail::Failure;
 
 pub(super) fn arguments(total: usize, scale: Scale) -> String {
     format!(
@@ -17,7 +17,7 @@ pub(super) fn arguments(total: usize, scale: Scale) -> String {
     )
 }
 
-pub(super) async fn put(tool: &str, client: &Client, total: usize, scale: Scale) -> Result<Sample, Failure> {
+pub(super) async fn put(tool: &str, client: &Client, total: usize, scale: Scale) -> Result<Sample> {
     let output = Command::new(tool)
         .args(arguments(total, scale).split(' '))
         .arg(format!("--endpoints={}", client.endpoints().collect::<Vec<_>>().join(",")))
@@ -25,13 +25,13 @@ pub(super) async fn put(tool: &str, client: &Client, total: usize, scale: Scale)
         .kill_on_drop(true)
         .output()
         .await
-        .map_err(|error| Failure::failed(format!("starting {tool:?}: {error}")))?;
+        .map_err(|error| anyhow!("starting {tool:?}: {error}"))?;
     if !output.status.success() {
         let log = String::from_utf8_lossy(&output.stderr);
         let line = log.lines().last().unwrap_or("no output");
-        return Err(Failure::failed(format!("{tool} failed ({}): {line}", output.status)));
+        return Err(anyhow!("{tool} failed ({}): {line}", output.status));
     }
-    parse(&String::from_utf8_lossy(&output.stdout)).map_err(Failure::failed)
+    parse(&String::from_utf8_lossy(&output.stdout)).map_err(Error::msg)
 }
 
 fn parse(report: &str) -> Result<Sample, String> {

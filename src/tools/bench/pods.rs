@@ -74,27 +74,27 @@ pub(crate) fn encrypted(pod: usize, version: u64) -> Bytes {
 }
 
 /// Returns the mean size of a Pod, and zstd's ratios over eight versions: each alone, and each against the previous.
-pub(crate) fn describe() -> String {
+pub(crate) fn describe() -> std::io::Result<String> {
     let (mut plain, mut alone, mut chained) = (0, 0, 0);
     let compress = |value: &[u8], base: &[u8]| {
-        zstd::bulk::Compressor::with_dictionary(1, base).unwrap().compress(value).unwrap().len()
+        zstd::bulk::Compressor::with_dictionary(1, base)?.compress(value).map(|bytes| bytes.len())
     };
     for index in 0..100 {
         let mut previous = Bytes::new();
         for value in (0..8).map(|version| pod(index, version)) {
             plain += value.len();
-            alone += compress(&value, &[]);
-            chained += compress(&value, &previous);
+            alone += compress(&value, &[])?;
+            chained += compress(&value, &previous)?;
             previous = value;
         }
     }
     let ratio = |bytes: usize| plain as f64 / bytes as f64;
-    format!(
+    Ok(format!(
         "A Pod has {:.1} kB. zstd compresses it {:.1} times alone, and eight versions {:.0} times as differences.",
         plain as f64 / 800e3,
         ratio(alone),
         ratio(chained)
-    )
+    ))
 }
 
 fn template(deployment: usize) -> [String; 2] {

@@ -1,9 +1,8 @@
 //! The workloads of the comparison.
 
 use bytes::Bytes;
-
-use crate::bench::load::Load;
-use crate::bench::operation::{OBJECT_BYTES, OBJECT_KEY_BYTES, Operation};
+use kvorum_ctl::bench::load::Load;
+use kvorum_ctl::bench::operation::{OBJECT_BYTES, OBJECT_KEY_BYTES, Operation};
 
 pub(super) const VALUE_BYTES: usize = 256;
 pub(super) const READ_KEY: &[u8] = b"bench-read-key";

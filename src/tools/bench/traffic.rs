@@ -2,14 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
 use bytes::Bytes;
-use futures::{StreamExt, stream};
-use kvorum::client::{Client, Error};
-use kvorum::proto::etcdserverpb as pb;
+use futures::{StreamExt, TryStreamExt, stream};
+use kvorum_client::Client;
+use kvorum_proto::etcdserverpb as pb;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::common::member::{Member, TIMEOUTS};
+use crate::cluster::Member;
 use crate::pods::{self, Values};
 
 /// Puts per second.
@@ -23,31 +24,31 @@ impl Latencies {
         self.0.len()
     }
 
+    /// Returns NaN if there was no request.
     pub(crate) fn millis(&self, quantile: f64) -> f64 {
-        self.0[((self.0.len() - 1) as f64 * quantile) as usize].as_secs_f64() * 1e3
+        let rank = (self.0.len().saturating_sub(1) as f64 * quantile) as usize;
+        self.0.get(rank).map_or(f64::NAN, |latency| latency.as_secs_f64() * 1e3)
     }
 }
 
 /// Returns clients with one connection each, spread over the members.
-pub(crate) async fn connect(members: &[Member], count: usize) -> Vec<Client> {
+pub(crate) async fn connect(members: &[Member], count: usize) -> Result<Vec<Client>> {
     let mut clients = Vec::new();
     for member in members.iter().cycle().take(count) {
-        let client = Client::connect([&member.client_url], TIMEOUTS).unwrap();
-        client.status().await.unwrap();
-        clients.push(client.with_message_limits(usize::MAX, usize::MAX));
+        clients.push(member.connect().await?);
     }
-    clients
+    Ok(clients)
 }
 
-/// Starts `per_second` requests a second until `stop`, each at the next client. Panics if one fails.
+/// Starts `per_second` requests a second until `stop`, each at the next client. Fails if one fails.
 pub(crate) async fn at_rate<F>(
     clients: &[Client],
     per_second: f64,
     stop: &CancellationToken,
     mut request: impl FnMut(Client, usize) -> F,
-) -> Latencies
+) -> Result<Latencies>
 where
-    F: Future<Output = Result<(), Error>> + Send + 'static,
+    F: Future<Output = Result<()>> + Send + 'static,
 {
     let (mut ticks, mut running) =
         (tokio::time::interval(Duration::from_secs(1).div_f64(per_second)), JoinSet::new());
@@ -61,10 +62,10 @@ where
             request.await.map(|()| started.elapsed())
         });
     }
-    let latencies: Result<Vec<_>, _> = running.join_all().await.into_iter().collect();
-    let mut latencies = latencies.expect("a request under load");
+    let latencies: Result<Vec<_>> = running.join_all().await.into_iter().collect();
+    let mut latencies = latencies.context("a request under load failed")?;
     latencies.sort();
-    Latencies(latencies)
+    Ok(Latencies(latencies))
 }
 
 pub(crate) fn stop_after(duration: Duration) -> CancellationToken {
@@ -78,11 +79,11 @@ pub(crate) fn stop_after(duration: Duration) -> CancellationToken {
 }
 
 /// Puts 200 values of 2 kB a second, to 1,000 keys.
-pub(crate) async fn light_load(clients: &[Client], stop: &CancellationToken) -> Latencies {
+pub(crate) async fn light_load(clients: &[Client], stop: &CancellationToken) -> Result<Latencies> {
     at_rate(clients, LIGHT_RATE, stop, |client, number| {
         let (key, version) = (number % 1000, (number / 1000) as u64);
         let request = put(format!("/light/{key}").into(), pods::small(key, version));
-        async move { client.put(&request).await.map(drop) }
+        async move { client.put(&request).await.map(drop).map_err(Into::into) }
     })
     .await
 }
@@ -94,17 +95,17 @@ pub(crate) async fn fill(
     batch: usize,
     values: Values,
     version: u64,
-) -> Vec<i64> {
+) -> Result<Vec<i64>> {
     let write = async |(first, client): (usize, &Client)| {
         let puts =
             (first..count.min(first + batch)).map(|pod| operation(put(pods::key(pod), values(pod, version))));
         let txn = pb::TxnRequest { success: puts.collect(), ..Default::default() };
-        client.txn(&txn).await.expect("a write of the initial load").header.unwrap().revision
+        revision(client.txn(&txn).await.context("a write of the initial load failed")?.header)
     };
     stream::iter((0..count).step_by(batch).zip(clients.iter().cycle()))
         .map(write)
         .buffered(clients.len())
-        .collect()
+        .try_collect()
         .await
 }
 
@@ -114,4 +115,13 @@ pub(crate) fn put(key: Bytes, value: Bytes) -> pb::PutRequest {
 
 pub(crate) fn operation(put: pb::PutRequest) -> pb::RequestOp {
     pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
+}
+
+pub(crate) fn revision(header: Option<pb::ResponseHeader>) -> Result<i64> {
+    Ok(header.context("the response has no header")?.revision)
+}
+
+/// Returns the end of the range of keys under `prefix`, which ends in a slash.
+pub(crate) fn end_of(prefix: &str) -> Bytes {
+    format!("{}0", prefix.trim_end_matches('/')).into()
 }

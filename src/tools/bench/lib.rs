@@ -1,0 +1,76 @@
+//! `kvorum-bench`: starts clusters on this machine, puts load on them and writes the results as Markdown.
+//!
+//! The three benchmarks share one cluster launcher, one set of `/proc` readers and one page writer. `versus-etcd`
+//! uses the load generator of `kvorumctl bench`. docs/benchmarks.md describes the methods.
+
+mod cluster;
+mod flags;
+mod large_store;
+mod output;
+mod page;
+mod pods;
+mod program;
+mod traffic;
+mod usage;
+mod versus;
+mod wait;
+mod workloads;
+
+use std::ffi::OsString;
+
+use anyhow::Result;
+use clap::Parser;
+
+use flags::BadFlag;
+use output::{print, say};
+#[doc(hidden)]
+pub use page::replace_section;
+
+/// The exit codes are those of kvorumctl, which passes them on.
+const EXIT_FAILED: u8 = 1;
+const EXIT_BAD_FLAG: u8 = 128;
+
+/// Benchmarks the Kvorum server on this machine.
+///
+/// Each benchmark starts its own clusters on loopback, and keeps their data in $TMPDIR until it ends.
+/// Use an idle Linux machine, with $TMPDIR on a disk.
+#[derive(Parser)]
+#[command(name = "kvorum-bench", version, args_override_self = true)]
+enum Benchmark {
+    /// Compares three-member Kvorum and etcd clusters at full load
+    VersusEtcd(versus::Flags),
+    /// Compares Kvorum and etcd while idle, at a light load and at the load of Kubernetes
+    Workloads(workloads::Flags),
+    /// Times restarts, backups and other maintenance of large stores under a memory limit (needs root)
+    LargeStore(large_store::Flags),
+}
+
+/// Runs one command line (with the program's name in front) and returns the exit code.
+#[doc(hidden)]
+pub fn run(argv: impl IntoIterator<Item = OsString>) -> u8 {
+    let outcome = match Benchmark::try_parse_from(argv) {
+        Ok(benchmark) => benchmark.run(),
+        Err(error) if error.use_stderr() => {
+            say(error.to_string().trim_end());
+            return EXIT_FAILED;
+        }
+        Err(help) => print(&help.to_string()),
+    };
+    let Err(error) = outcome else { return 0 };
+    say(&format!("Error: {error:#}"));
+    if error.is::<BadFlag>() { EXIT_BAD_FLAG } else { EXIT_FAILED }
+}
+
+impl Benchmark {
+    fn run(&self) -> Result<()> {
+        // One thread, so that the load generator leaves the other cores to the servers.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async {
+            match self {
+                Benchmark::VersusEtcd(flags) => versus::run(flags).await,
+                Benchmark::Workloads(flags) => wait::unless_interrupted(workloads::run(flags)).await?,
+                Benchmark::LargeStore(flags) => wait::unless_interrupted(large_store::run(flags)).await?,
+            }
+        })
+    }
+}

@@ -1,0 +1,34 @@
+//! Identifies the programs that a benchmark runs, before it starts a cluster.
+
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, anyhow};
+
+/// Returns the version line of the server that `flag` names.
+pub(crate) fn server_version(flag: &str, binary: &str) -> Result<String> {
+    Ok(version_line(&output(flag, binary, "--version")?).to_owned())
+}
+
+/// Runs the program that `flag` names with one argument, and returns its standard output.
+pub(crate) fn output(flag: &str, binary: &str, argument: &str) -> Result<String> {
+    let output = Command::new(binary).arg(argument).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| anyhow!("starting {binary:?}: {error}; set {flag} to its path"))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Prefers Kvorum's own version, because its first line reports the etcd version it is compatible with.
+fn version_line(output: &str) -> &str {
+    let own = output.lines().find(|line| line.starts_with("Kvorum Version:"));
+    own.or(output.lines().next()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kvorum_is_identified_by_its_own_version() {
+        assert_eq!(version_line("etcd Version: 3.7.3\nKvorum Version: 0.2.0\n"), "Kvorum Version: 0.2.0");
+        assert_eq!(version_line("etcd Version: 3.7.3\nGit SHA: abc\n"), "etcd Version: 3.7.3");
+    }
+}

@@ -1,0 +1,229 @@
+//! `workloads`: runs idle, light and Kubernetes loads, each on a new cluster of Kvorum and then of etcd.
+//!
+//! A failed request fails the run. Times and sizes are only reported.
+
+mod events;
+mod kubernetes;
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, Spec};
+use crate::flags::{BadFlag, parse_number};
+use crate::output::say;
+use crate::page::Section;
+use crate::pods::{self, Values};
+use crate::program::server_version;
+use crate::traffic::{LIGHT_RATE, connect, fill, light_load, stop_after};
+use crate::usage::{Meter, anonymous_megabytes, disk_megabytes};
+use crate::wait::within;
+use kubernetes::Kubernetes;
+
+/// The name, title and member count of a workload.
+type Row = (&'static str, &'static str, usize);
+
+const ROWS: [Row; 6] = [
+    ("idle", "idle", 3),
+    ("light", "200 puts of 2 kB a second", 3),
+    ("events", "kernel events", 3),
+    ("history", "8 versions of 10,000 Pods, one member", 1),
+    ("random", "the same with incompressible values", 1),
+    ("kubernetes", "Kubernetes", 3),
+];
+const TIMED: Duration = Duration::from_secs(30);
+const COUNTED: Duration = Duration::from_secs(10);
+/// Lets deferred work end.
+const SETTLE: Duration = Duration::from_secs(5);
+const ROW_TIMEOUT: Duration = Duration::from_mins(100);
+const SECTION: Section =
+    Section { name: "workloads", heading: "# Workloads at a fixed rate", replaces_page: false };
+
+type Figures = Vec<(&'static str, f64)>;
+
+#[derive(clap::Args)]
+pub(crate) struct Flags {
+    /// The etcd binary
+    #[arg(long, value_name = "PATH", default_value = "etcd")]
+    etcd: String,
+    /// The kvorum binary
+    #[arg(long, value_name = "PATH", default_value = "kvorum")]
+    kvorum: String,
+    /// Workloads to run, separated by commas or spaces: idle, light, events, history, random, kubernetes
+    /// (default: all). events needs perf and root
+    #[arg(long, env = "KVORUM_WORKLOAD_ROWS")]
+    rows: Option<String>,
+    /// The Kubernetes workload's share of a 5,000-node cluster
+    #[arg(long, env = "KVORUM_WORKLOAD_SCALE", default_value = "0.15", allow_hyphen_values = true)]
+    scale: String,
+    /// Markdown file in which to replace or append the results (default: standard output)
+    #[arg(long, value_name = "PATH")]
+    out: Option<String>,
+    /// Keep the logs and data of a cluster that fails
+    #[arg(long, env = "KVORUM_TEST_KEEP", value_parser = clap::builder::FalseyValueParser::new())]
+    keep: bool,
+}
+
+pub(crate) async fn run(flags: &Flags) -> Result<()> {
+    let rows = select(flags.rows.as_deref().unwrap_or_default())?;
+    let scale = parse_number("--scale (KVORUM_WORKLOAD_SCALE)", &flags.scale, 0.001..=100.0)?;
+    let version = server_version("--kvorum", &flags.kvorum)?;
+    server_version("--etcd", &flags.etcd)?;
+    if rows.iter().any(|(name, ..)| *name == "events") {
+        events::check_available().await?;
+    }
+    let mut table = format!(
+        "Measured on {} and {} CPUs. The Kubernetes load is scaled by {scale}.\n{}\n\n\
+         | workload | metric | kvorum | etcd | ratio |\n|---|---|--:|--:|--:|\n",
+        version.replace(" Version:", ""),
+        std::thread::available_parallelism()?,
+        pods::describe()?,
+    );
+    for row @ (name, mut title, _) in rows {
+        let ours =
+            measure(&flags.kvorum, row, scale, flags.keep).await.context(format!("{name} on kvorum"))?;
+        let theirs = measure(&flags.etcd, row, scale, flags.keep).await.context(format!("{name} on etcd"))?;
+        for ((metric, ours), (_, theirs)) in ours.into_iter().zip(theirs) {
+            let (title, ratio) = (std::mem::take(&mut title), format_ratio(ours / theirs));
+            writeln!(table, "| {title} | {metric} | {} | {} | {ratio} |", round(ours), round(theirs))?;
+        }
+    }
+    SECTION.publish(flags.out.as_deref().unwrap_or_default(), &table, None)
+}
+
+/// Parses `--rows`. An empty list selects all rows.
+fn select(list: &str) -> Result<Vec<Row>, BadFlag> {
+    let find = |name: &str| {
+        ROWS.into_iter().find(|row| row.0 == name).ok_or_else(|| {
+            let valid = ROWS.map(|row| row.0).join(", ");
+            BadFlag(format!("--rows (KVORUM_WORKLOAD_ROWS): unknown row {name:?}; valid rows are {valid}"))
+        })
+    };
+    let names = list.split(',').flat_map(str::split_whitespace);
+    let rows = names.map(find).collect::<Result<Vec<_>, _>>()?;
+    Ok(if rows.is_empty() { ROWS.to_vec() } else { rows })
+}
+
+async fn measure(binary: &str, (name, _, members): Row, scale: f64, keep: bool) -> Result<Figures> {
+    let flags = vec!["--quota-backend-bytes=17179869184".into(), "--log-level=error".into()];
+    let cluster =
+        Cluster::start(Spec { binary: binary.to_owned(), members, flags, ..Spec::default() }).await?;
+    sleep(SETTLE).await;
+    let workload = async {
+        match name {
+            "idle" => idle(&cluster).await,
+            "light" => light(&cluster).await,
+            "events" => kernel_events(&cluster).await,
+            "history" => history(&cluster, pods::pod).await,
+            "random" => history(&cluster, pods::encrypted).await,
+            _ => kubernetes(&cluster, scale).await,
+        }
+    };
+    let outcome = within(ROW_TIMEOUT, workload).await;
+    let figures = cluster.finish(outcome, keep)?;
+    say(&format!("{name}: {binary}: {figures:.2?}"));
+    Ok(figures)
+}
+
+async fn idle(cluster: &Cluster) -> Result<Figures> {
+    let used = Meter::start(cluster.pids());
+    sleep(TIMED).await;
+    let seconds = TIMED.as_secs_f64();
+    Ok(vec![
+        ("CPU ms per second", used.cpu_seconds()? * 1e3 / seconds),
+        ("wake-ups per second", used.wake_ups() / seconds),
+        ("anonymous MB", anonymous_megabytes(&cluster.pids())?),
+    ])
+}
+
+async fn light(cluster: &Cluster) -> Result<Figures> {
+    let clients = connect(&cluster.members, 30).await?;
+    let used = Meter::start(cluster.pids());
+    let puts = light_load(&clients, &stop_after(TIMED)).await?;
+    let count = puts.count() as f64;
+    Ok(vec![
+        ("CPU us per put", used.cpu_seconds()? * 1e6 / count),
+        ("wake-ups per put", used.wake_ups() / count),
+        ("kB written per put", used.written_bytes()? / 1e3 / count),
+        ("p50 ms", puts.millis(0.5)),
+        ("p99 ms", puts.millis(0.99)),
+    ])
+}
+
+async fn kernel_events(cluster: &Cluster) -> Result<Figures> {
+    let pids = cluster.pids();
+    let (idle, seconds) = (events::count(&pids, COUNTED).await?, COUNTED.as_secs_f64());
+    let clients = connect(&cluster.members, 30).await?;
+    // The load outlasts the count, which starts a little later.
+    let stop = stop_after(COUNTED + Duration::from_secs(1));
+    let (_, busy) = tokio::try_join!(light_load(&clients, &stop), events::count(&pids, COUNTED))?;
+    let puts = LIGHT_RATE * seconds;
+    Ok(vec![
+        ("system calls per idle second", idle.system_calls / seconds),
+        ("hand-offs per idle second", idle.hand_offs / seconds),
+        ("syncs per idle second", idle.syncs / seconds),
+        ("system calls per put", busy.system_calls / puts),
+        ("hand-offs per put", busy.hand_offs / puts),
+        ("syncs per put", busy.syncs / puts),
+    ])
+}
+
+async fn history(cluster: &Cluster, values: Values) -> Result<Figures> {
+    let clients = connect(&cluster.members, 30).await?;
+    let used = Meter::start(cluster.pids());
+    for version in 0..8 {
+        fill(&clients, 10_000, 1, values, version).await?;
+    }
+    sleep(SETTLE).await;
+    Ok(vec![
+        ("MB on disk", disk_megabytes(&cluster.members[0].data_dir)),
+        ("MB written", used.written_bytes()? / 1e6),
+        ("CPU s", used.cpu_seconds()?),
+    ])
+}
+
+async fn kubernetes(cluster: &Cluster, scale: f64) -> Result<Figures> {
+    let load = Kubernetes::create(&connect(&cluster.members, 12).await?, scale).await?;
+    sleep(SETTLE).await;
+    let servers = connect(&cluster.members, 3).await?;
+    let used = Meter::start(cluster.pids());
+    let [pods, leases, pages] = load.run(&servers).await?;
+    let seconds = kubernetes::DURATION.as_secs_f64();
+    Ok(vec![
+        ("CPU ms per second", used.cpu_seconds()? * 1e3 / seconds),
+        ("MB written per second", used.written_bytes()? / 1e6 / seconds),
+        ("Pod update, p50 ms", pods.millis(0.5)),
+        ("Pod update, p99 ms", pods.millis(0.99)),
+        ("Lease update, p99 ms", leases.millis(0.99)),
+        ("list page, p50 ms", pages.millis(0.5)),
+        ("anonymous MB", anonymous_megabytes(&cluster.pids())?),
+        ("MB on disk", disk_megabytes(&cluster.members[0].data_dir)),
+    ])
+}
+
+fn round(value: f64) -> String {
+    let decimals = [100.0, 10.0].iter().filter(|limit| value < **limit).count();
+    format!("{value:.decimals$}")
+}
+
+fn format_ratio(ratio: f64) -> String {
+    match ratio {
+        ratio if !ratio.is_finite() => "-".to_owned(),
+        ratio if ratio < 0.01 => format!("**{ratio:.3}**"),
+        ratio => format!("**{ratio:.2}**"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workloads_are_separated_by_commas_or_spaces() {
+        let names = |list| select(list).unwrap().iter().map(|row| row.0).collect::<Vec<_>>();
+        assert_eq!(names("light, idle random"), ["light", "idle", "random"]);
+        assert_eq!(names("").len(), ROWS.len());
+    }
+}
