@@ -15,7 +15,7 @@ test_migration() {
 
   refuses "CRDs are missing" release app "$values"
   helm show crds "$(chart kvorum-etcd)" | kubectl apply --server-side --field-manager helm --filename -
-  kubectl wait crd/kvorumclusters.kvorum.dev --for condition=Established
+  await_crd
   refuses "the new cluster would be empty" release app
   refuses "would delete the old etcd's StatefulSet" release app "$values"
   k annotate statefulset,service,secret,configmap,serviceaccount --selector $old helm.sh/resource-policy=keep

@@ -98,7 +98,7 @@ build_images() {
 clean_up() {
   local release where
   while read -r release where _; do
-    helm uninstall "$release" --namespace "$where" >/dev/null
+    [[ -z $release ]] || helm uninstall "$release" --namespace "$where" >/dev/null
   done < <(helm list --all-namespaces --no-headers)
   kubectl delete namespace $namespace kvorum-system --ignore-not-found --timeout "${timeout}s"
   kubectl delete persistentvolumes --selector test=subchart >/dev/null
@@ -139,6 +139,11 @@ await() {
 }
 
 await_ready() { await "$1 is Ready" is_ready "$1"; }
+
+# `kubectl wait` fails on a CRD that has no conditions yet.
+await_crd() {
+  await "the CRD is established" has_field crd/kvorumclusters.kvorum.dev '.status.conditions[?(@.type=="Established")].status' True
+}
 
 await_client() { k rollout status "deployment/$1" --timeout "${timeout}s" >/dev/null; }
 

@@ -3,7 +3,7 @@
 
 test_template() {
   helm show crds "$(chart kvorum-etcd)" | kubectl apply --server-side --filename -
-  kubectl wait crd/kvorumclusters.kvorum.dev --for condition=Established
+  await_crd
   apply_template --set etcd.auth.rbac.rootPassword=first
   apply_template
   check_password first
