@@ -10,12 +10,11 @@ pub(crate) fn publish(section: &str, text: &str) -> Result<()> {
     let Ok(name) = std::env::var("KVORUM_FIGURES") else { return Ok(()) };
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(&name);
     let page = std::fs::read_to_string(&path).with_context(|| format!("read {name}"))?;
-    let (begin, end) =
-        (format!("<!-- generated: {section} -->\n"), format!("<!-- end of generated: {section} -->"));
-    let missing = || format!("{name} has no generated section: add the lines\n{begin}{end}");
-    let (before, rest) = page.split_once(&begin).with_context(missing)?;
-    let (_, after) = rest.split_once(&end).with_context(missing)?;
-    Ok(std::fs::write(path, [before, &begin, text, &end, after].concat())?)
+    let page = kvorum_bench::replace_section(&page, section, text).with_context(|| {
+        let markers = format!("<!-- generated: {section} -->\n<!-- end of generated: {section} -->");
+        format!("{name} has no generated section: add the lines\n{markers}")
+    })?;
+    Ok(std::fs::write(path, page)?)
 }
 
 /// Returns the median and the maximum, in seconds.

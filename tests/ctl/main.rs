@@ -13,6 +13,7 @@ mod common;
 
 mod auth;
 mod backup;
+mod bench;
 mod errors;
 mod leases;
 mod maintenance;

@@ -1,0 +1,148 @@
+//! `kvorum-bench`, and `kvorumctl bench versus-etcd`, which runs it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
+
+use crate::common::bench::{Turn, story};
+use crate::common::tools::etcd;
+
+const BENCH: &str = env!("CARGO_BIN_EXE_kvorum-bench");
+const CTL: &str = env!("CARGO_BIN_EXE_kvorumctl");
+const SERVER: &str = env!("CARGO_BIN_EXE_kvorum");
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Returns a command that runs outside the checkout, with its data in `directory`.
+fn command(program: impl AsRef<Path>, line: &str, directory: &Path) -> Command {
+    let mut command = Command::new(program.as_ref());
+    command.args(line.split(' ')).current_dir(directory).env_clear().env("TMPDIR", directory);
+    command.env("PATH", directory.join("bin")).kill_on_drop(true);
+    command
+}
+
+/// Returns the exit code, standard output and standard error.
+async fn outcome(command: &mut Command) -> (Option<i32>, String, String) {
+    let output = command.output().await.expect("the program starts");
+    let text = |bytes| String::from_utf8(bytes).expect("the output is text");
+    (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+fn files_in(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).unwrap();
+    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+#[test]
+fn the_wrapper_runs_the_comparison_and_updates_a_page() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let page = bench.folder().join("page.txt");
+        fs::write(&page, "intro\n<!-- generated: server -->\nold\n<!-- end of generated: server -->\nrest\n")
+            .unwrap();
+        let line = "bench versus-etcd --rows put-1 --rounds 1 --seconds 8 --scale 0.001 --out page.txt";
+        let mut command = command(CTL, line, bench.folder());
+        let (code, _, log) = outcome(command.args(["--kvorum", SERVER, "--etcd"]).arg(etcd().path)).await;
+        assert_eq!(code, Some(0), "{log}");
+        let text = fs::read_to_string(page).unwrap();
+        assert!(
+            text.starts_with("intro\n") && text.ends_with("rest\n") && !text.contains("\nold\n"),
+            "{text}"
+        );
+        for expected in
+            ["| put, 1 client at the leader | kvorum |", "| etcd |", "| ratio |", "| anonymous MB |"]
+        {
+            assert!(text.contains(expected), "{expected} is missing from {text}");
+        }
+        assert_eq!(files_in(bench.folder()), ["page.txt"]);
+    });
+}
+
+#[test]
+fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let line = "bench versus-etcd --kvorum-only --rows keys-get --seconds 3600 --scale 0.01 --kvorum";
+        let mut command = command(CTL, line, bench.folder());
+        let mut child = command.arg(SERVER).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
+        while !log.next_line().await.unwrap().expect("the initial load is reported").contains("keys-load") {}
+        kill_process(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
+        let output = child.wait_with_output().await.unwrap();
+        let page = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{page}");
+        assert!(page.contains("| initial load, 1000 clients | kvorum |"), "{page}");
+        assert_eq!(files_in(bench.folder()), [""; 0]);
+    });
+}
+
+#[test]
+fn the_wrapper_looks_beside_itself_and_then_on_the_path() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let directory = bench.folder();
+        // A child writes the programs. If this process did, a concurrent fork could keep them open for writing.
+        let install = async |from: &Path, to: &str| {
+            let status = Command::new("install").arg("-D").arg(from).arg(directory.join(to)).status().await;
+            assert!(status.unwrap().success());
+        };
+        let install_script = async |to: &str, code: u8| {
+            let script = directory.join("script");
+            fs::write(&script, format!("#!/bin/sh\necho \"$@\"\nexit {code}\n")).unwrap();
+            install(&script, to).await;
+        };
+        install(CTL.as_ref(), "kvorumctl").await;
+        let line = "bench --conns 2 versus-etcd --rounds 0x2 --kvorum-only --rows put";
+        let run = async || outcome(&mut command(directory.join("kvorumctl"), line, directory)).await;
+
+        let (code, _, error) = run().await;
+        let file = format!("kvorum-bench-{}-linux-", env!("CARGO_PKG_VERSION"));
+        assert!(code == Some(1) && error.contains(&file) && error.contains("cargo install"), "{error}");
+
+        let arguments = "versus-etcd --rounds=2 --rows=put --kvorum-only=true\n".to_owned();
+        install_script("bin/kvorum-bench", 7).await;
+        assert_eq!(run().await, (Some(7), arguments.clone(), String::new()));
+        install_script("kvorum-bench", 0).await;
+        assert_eq!(run().await, (Some(0), arguments, String::new()));
+    });
+}
+
+#[test]
+fn the_wrapper_and_the_benchmark_have_the_same_flags() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let flags = async |program: &str, line: &str| {
+            let (_, help, _) = outcome(&mut command(program, line, bench.folder())).await;
+            let names = help.split([' ', '[', '\n']).filter(|word| word.starts_with("--"));
+            let mut names: Vec<_> = names.map(str::to_owned).collect();
+            names.sort();
+            names
+        };
+        let own = flags(BENCH, "versus-etcd --help").await;
+        assert!(own.contains(&"--kvorum-only".to_owned()), "{own:?}");
+        let (wrapper, group) = (flags(CTL, "bench versus-etcd --help").await, flags(CTL, "help bench").await);
+        let specific =
+            |names: Vec<String>| names.into_iter().filter(|name| !group.contains(name)).collect::<Vec<_>>();
+        assert_eq!(specific(wrapper), specific(own));
+    });
+}
+
+#[test]
+fn bad_input_is_named_before_a_cluster_starts() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        for (line, expected_code, expected) in [
+            ("versus-etcd --rounds -1", 128, "--rounds is -1; must be at least 1"),
+            ("versus-etcd --seconds 1", 128, "--seconds 1 is too short for 6 rounds"),
+            ("versus-etcd --scale 0", 128, "--scale is \"0\"; use a number above 0"),
+            ("versus-etcd --kvorum missing", 1, "set --kvorum to its path"),
+            ("versus-etcd --nosuch", 1, "unexpected argument '--nosuch'"),
+            ("workloads --rows idle,busy", 128, "unknown row \"busy\"; valid rows are idle, "),
+            ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
+            ("large-store --gb 0", 128, "--gb (KVORUM_STORE_GB) is \"0\"; use a number from"),
+        ] {
+            let mut command = command(BENCH, line, bench.folder());
+            let (code, _, error) = outcome(command.env("KVORUM_WORKLOAD_SCALE", "half")).await;
+            assert!(code == Some(expected_code) && error.contains(expected), "{line}: {code:?}: {error}");
+        }
+    });
+}
