@@ -6,4 +6,5 @@ mod generated;
 mod imports;
 mod long_tests;
 mod pages;
+mod rust_api;
 mod source;
