@@ -4503,6 +4503,12 @@ spec:
                         which the JSON gateway requires. Defaults to false. Changing
                         it does not restart Pods.
                       type: boolean
+                    importPassword:
+                      description: If this Secret exists in the cluster's namespace
+                        and the operator did not create it, takes the user's password
+                        from it instead of generating one, and leaves it unchanged.
+                        Changing it does not restart Pods.
+                      type: boolean
                     keys:
                       description: The items to publish, and the key of each. Defaults
                         to `endpoints`, `ca.crt`, `tls.crt`, `tls.key`, `username`
@@ -4640,12 +4646,12 @@ spec:
                 type: boolean
               featureLevel:
                 description: 'Highest feature level the cluster may enable: 0 is Kvorum
-                  0.1, 1 is Kvorum 0.2, and 2 is Kvorum 0.3. If unset, the level rises
+                  0.1, 1 is 0.2, 2 is 0.3, and 3 is 0.4. If unset, the level rises
                   as soon as all members support it. Set it to the current level before
                   an upgrade to keep rollback possible. A raised level cannot be lowered.
                   Changing it triggers a rolling update.'
                 format: int32
-                maximum: 2
+                maximum: 3
                 minimum: 0
                 nullable: true
                 type: integer
@@ -9063,6 +9069,14 @@ spec:
                     items:
                       description: Another name for the client Service.
                       properties:
+                        memberPrefix:
+                          description: 'Makes the Service headless, with a StatefulSet''s
+                            DNS names: `PREFIX-0.NAME` and so on, one for each replica.
+                            Each resolves to a current voter.'
+                          maxLength: 61
+                          minLength: 1
+                          nullable: true
+                          type: string
                         name:
                           description: Name of the Service, in the cluster's namespace.
                           maxLength: 63
@@ -9090,6 +9104,15 @@ spec:
                         other.name == item.name).size() > 1)[0].name])'
                       rule: '!self.exists(item, self.filter(other, other.name == item.name).size()
                         > 1)'
+                    - messageExpression: '''spec.service.aliases has the memberPrefix
+                        %s: use lowercase letters, digits and dashes''.format([self.filter(item,
+                        has(item.memberPrefix) && !item.memberPrefix.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))[0].memberPrefix])'
+                      rule: '!self.exists(item, has(item.memberPrefix) && !item.memberPrefix.matches(''^[a-z0-9]([-a-z0-9]*[a-z0-9])?$''))'
+                    - messageExpression: '''spec.service.aliases: %s has a memberPrefix,
+                        so its port must be 2379; remove the port''.format([self.filter(item,
+                        has(item.memberPrefix) && has(item.port) && item.port != 2379)[0].name])'
+                      rule: '!self.exists(item, has(item.memberPrefix) && has(item.port)
+                        && item.port != 2379)'
                   annotations:
                     additionalProperties:
                       type: string
@@ -9809,7 +9832,7 @@ spec:
                 type: string
               featureLevel:
                 description: Feature level of the cluster. Level 1 needs Kvorum 0.2
-                  or later, and level 2 needs 0.3 or later.
+                  or later, level 2 needs 0.3, and level 3 needs 0.4.
                 format: int32
                 maximum: 2147483647
                 minimum: -2147483648

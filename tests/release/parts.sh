@@ -64,7 +64,7 @@ run_conformance() { tests/conformance/run.sh -o "${CARGO_TARGET_DIR:-target}/con
 
 part_install_manifest() { released tests/dist/kubernetes.sh "$images" manifest; }
 part_install_chart() { released tests/dist/kubernetes.sh "$images" chart; }
-part_install_subchart() { released tests/subchart/run.sh "$programs" "$images" releases; }
+part_install_subchart() { released tests/subchart/run.sh "$programs" "$images" releases names permissions; }
 part_install_kubeadm() { released tests/dist/kubeadm.sh "$images/etcd.tar"; }
 part_install_image() { tests/dist/image.sh "$images/etcd.tar"; }
 part_install_archive() { tests/dist/archive.sh "$files"; }
