@@ -22,6 +22,8 @@ get $client/readyz
 write_commands() {
   etcdctl put "$1/text" "grüße"
   printf '\0\377' | etcdctl put "$1/binary"
+  # From 0.3 on, the first version is stored compressed and the second as a delta.
+  for version in 1 2; do etcdctl put "$1/compressed" "$(seq 400) $version"; done
   etcdctl put "$1/deleted" value
   etcdctl del "$1/deleted"
   printf 'version("%s/text") = "1"\n\nput %s/text second\nget %s/binary\n\n\n' "$1" "$1" "$1" | etcdctl txn

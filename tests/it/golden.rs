@@ -67,7 +67,9 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let (mut member, golden) = golden_member(bench, "0.1");
         // The last round shows that the flag does not lower the level.
-        for (allowed, level, readable_since) in [(0, 0, "0.1"), (1, 1, "0.2"), (2, 2, "0.3"), (0, 2, "0.3")] {
+        for (allowed, level, readable_since) in
+            [(0, 0, "0.1"), (1, 1, "0.2"), (2, 2, "0.3"), (3, 3, "0.4"), (0, 3, "0.4")]
+        {
             member.environment = vec![("KVORUM_MAX_FEATURE_LEVEL".into(), allowed.to_string())];
             member.start();
             member.ready().await;
@@ -89,8 +91,17 @@ fn data_of_0_1_opens_and_is_marked_only_when_the_level_is_raised() {
 
 #[test]
 fn data_of_0_2_opens_with_its_leases_and_users() {
+    assert_opens_with_leases_and_users("0.2");
+}
+
+#[test]
+fn data_of_0_3_opens_with_its_compressed_values() {
+    assert_opens_with_leases_and_users("0.3");
+}
+
+fn assert_opens_with_leases_and_users(release: &str) {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut member, golden) = golden_member(bench, "0.2");
+        let (mut member, golden) = golden_member(bench, release);
         assert!(edit::segment_with(&member.data_dir, "checkpoint/leased").is_some());
         assert!(edit::segment_with(&member.data_dir, "wal/leased").is_none());
         member.start();

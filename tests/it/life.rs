@@ -80,7 +80,7 @@ fn a_roll_that_breaks_its_first_member_halts_and_is_taken_back() {
         load.progress(20, SETTLES_WITHIN).await;
 
         let mended = local.settle(&good, 3).await;
-        assert_eq!(mended.kvorum_version.as_deref(), Some("0.3"));
+        assert_eq!(mended.kvorum_version.as_deref(), Some("0.4"));
         // A member that was away for a moment is an operation, too, and of no matter here.
         let asked_for = mended.history.iter().filter(|told| told.kind != OperationKind::Restore);
         let operations: Vec<_> = asked_for.map(|told| (told.kind, told.seconds)).collect();

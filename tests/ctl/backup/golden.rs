@@ -1,4 +1,4 @@
-//! The stores that Kvorum 0.2 wrote. `tests/golden/create-store.sh` describes their contents.
+//! The stores that each release wrote. `tests/golden/create-store.sh` describes their contents.
 
 use std::fs;
 
@@ -9,8 +9,8 @@ use super::LIMIT;
 use super::fixture::{Store, execute, keys, put, source};
 use crate::common::bench::{Bench, Turn, our_story};
 
-async fn unpack<'a>(bench: &'a Bench, name: &str) -> Store<'a> {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/store-0.2.tar.gz");
+async fn unpack<'a>(bench: &'a Bench, release: &str, name: &str) -> Store<'a> {
+    let archive = format!("{}/tests/golden/store-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     fs::copy(archive, bench.folder().join("golden.tar.gz")).unwrap();
     execute(bench, "tar", "-xzf golden.tar.gz").await;
     let store = Store::directory(bench);
@@ -31,8 +31,17 @@ fn history_ids(listing: &Value) -> Vec<&str> {
 
 #[test]
 fn a_store_of_0_2_lists_verifies_prunes_and_restores() {
+    assert_store_works("0.2");
+}
+
+#[test]
+fn a_store_of_0_3_lists_verifies_prunes_and_restores() {
+    assert_store_works("0.3");
+}
+
+fn assert_store_works(release: &str) {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let store = unpack(bench, "single").await;
+        let store = unpack(bench, release, "single").await;
         let time = |file| fs::read_to_string(bench.folder().join(file)).unwrap().trim().to_owned();
         let listing = store.ok("list").await;
         assert_eq!((history_ids(&listing).len(), &listing["warnings"]), (1, &Value::Array(Vec::new())));
@@ -62,7 +71,7 @@ fn a_store_of_0_2_lists_verifies_prunes_and_restores() {
 #[test]
 fn recreated_clusters_in_a_store_of_0_2_stay_apart() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let store = unpack(bench, "recreated").await;
+        let store = unpack(bench, "0.2", "recreated").await;
         let listing = store.ok("list").await;
         let ids = history_ids(&listing);
         assert_eq!(ids.len(), 3);
