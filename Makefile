@@ -341,6 +341,8 @@ test-kube: ## run the Kubernetes scenarios, or some with SCENARIOS="name ..." (n
 
 # Only test-kube-external may select another cluster, whatever the environment says.
 unexport KVORUM_KUBE_EXTERNAL
+# Only the tests of the release check may replace its parts.
+unexport KVORUM_RELEASE_PARTS
 
 test-kube-external: ## run the scenarios that need no node access on the cluster of TEST_KUBECONFIG=file
 	@[[ -f $${TEST_KUBECONFIG:-} ]] || \

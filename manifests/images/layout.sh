@@ -20,7 +20,7 @@ main() {
   ln -s kvorumctl "$bin/etcdutl"
   mkdir -p "$directory"/var/{etcd,lib/etcd}
   mkdir -m 700 "$directory/var/lib/kvorum"
-  # See src/server/daemon/server/config/working_directory.rs.
+  # See src/server/bootstrap/image_paths.rs.
   touch "$directory/etc/kvorum-image"
 }
 

@@ -38,7 +38,7 @@ installed=$PWD/kvorum-$version-linux-$host_architecture
 prints status "$installed/bin/kubectl_complete-kvorum" sta
 "$root/tests/dist/cluster.sh" "$installed/bin" "$installed/three-members.yaml"
 
-PATH=$PWD/kvorum-bench-$version-linux-$host_architecture/bin:$PATH prints put-100 \
+PATH=$PWD/kvorum-bench-$version-linux-$host_architecture/bin:$PATH prints "put, 100 clients" \
   "$installed/bin/kvorumctl" bench versus-etcd --kvorum "$installed/bin/kvorum" --kvorum-only --rows put-100 \
   --rounds 1 --seconds 30 --scale 0.01
 

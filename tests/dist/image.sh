@@ -96,4 +96,16 @@ start empty:/data -- --data-dir data
 write on-the-volume
 start empty:/data -- --data-dir data
 expect on-the-volume
+
+mkdir volumes/settings
+echo "data-dir: data" >volumes/settings/etcd.yaml
+start empty:/data settings:/var/lib/etcd -- --config-file etcd.yaml
+ctl snapshot save volumes/empty/backup.db
+expect on-the-volume
+
+# The member would not find a restore in the container's own layer.
+rm -r volumes/empty/member
+# shellcheck disable=SC2016  # the inner shell expands the arguments
+refuses "use absolute paths" unshare --mount bash -ec 'mount --bind volumes/empty root/data && exec "$@"' - \
+  unshare --root root --wd /var/lib/etcd /usr/local/bin/etcdutl snapshot restore /data/backup.db --data-dir data
 echo "ok: the image has etcd's settings, and serves the data of etcd's image and of 0.3's"

@@ -33,7 +33,11 @@ COSIGN_PASSWORD=wrong refuses "cosign cannot open" publish
 refuses "does not name $host/other" publish "$host/other"
 touch checkout/edited && check
 refuses "with uncommitted changes" publish
-rm checkout/edited && check
+rm -r results && check
+rm checkout/edited
+echo 'parts=(one); prepare() { :; }; part_one() { false; }' >failing.sh
+KVORUM_RELEASE_PARTS=$work/failing.sh refuses FAILED checkout/tests/release/check.sh files results
+check
 [[ ! -e storage ]] || fail "a refused run uploaded something"
 
 publish

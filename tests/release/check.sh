@@ -32,7 +32,7 @@ main() {
       print_table
       ;;
     status) print_table ;;
-    commit) cat "$results/commit" ;;
+    commit) grep -shom 1 '[0-9a-f]* with uncommitted changes$' "${parts[@]/#/$results/}" || cat "$results/commit" ;;
     *) fail "unknown option --$mode: use --status or --commit" ;;
   esac
 }
@@ -43,15 +43,16 @@ run() {
     [[ " ${parts[*]}" == *" $wanted"* ]] || fail "PART is '$wanted': use the start of one of ${parts[*]}"
   done
   (($# > 1)) || set -- "$1" ""
-  mkdir -p "$results" || exit
+  checkout=$(describe_checkout)
+  mkdir -p "$results"
   exec 7>"$results/../lock"
   flock --nonblock 7 || fail "another release check is running"
   for part in "${parts[@]}"; do
     for wanted in "${@:2}"; do
-      [[ $part != "$wanted"* || $(result_of "$part") == passed* ]] || { selected+=("$part") && break; }
+      [[ $part != "$wanted"* ]] || has_passed "$part" || { selected+=("$part") && break; }
     done
   done
-  describe_checkout >"$results/commit"
+  echo "$checkout" >"$results/commit"
   ((${#selected[@]} != 0)) || return 0
 
   # A private copy keeps another `make dist` from changing the files during the run.
@@ -63,6 +64,13 @@ run() {
   "$0" --part "$work" prepare "${selected[@]}" 7>&- || fail "cannot prepare the release check"
   trap 'stop_part; exit 130' INT TERM
   for part in "${selected[@]}"; do run_part "$part"; done
+}
+
+# A pass with edited tests does not count for a clean checkout, which `make publish` needs.
+has_passed() {
+  local result
+  result=$(result_of "$1")
+  [[ $result == passed* && ($result != *uncommitted* || $checkout == *uncommitted*) ]]
 }
 
 describe_checkout() {
@@ -80,7 +88,7 @@ run_part() {
   wait "$running" || result=FAILED
   if [[ $result == passed ]] && grep -qiE '^ *skipped\b' "$log"; then result=SKIPPED; fi
   [[ $result == passed ]] || tail -n 20 "$log"
-  echo "$result $((SECONDS - started))" >"$results/$part.new"
+  echo "$result $((SECONDS - started)) $checkout" >"$results/$part.new"
   mv "$results/$part.new" "$results/$part"
 }
 
@@ -105,13 +113,13 @@ print_table() {
   printf '\nKvorum %s, files %s\n\n| %-22s | %-7s | %7s |\n' "$version" "${results##*/}" Part Result Seconds
   echo "|------------------------|---------|--------:|"
   for part in "${parts[@]}"; do
-    read -r result seconds < <(result_of "$part")
+    read -r result seconds _ < <(result_of "$part")
     printf '| %-22s | %-7s | %7d |\n' "$part" "${result/-/ }" "$seconds"
     total=$((total + seconds))
     [[ $result != passed ]] || passed=$((passed + 1))
   done
   printf '\n%d passed, %d failed, in %d minutes\n' "$passed" $((${#parts[@]} - passed)) $(((total + 30) / 60))
-  ((passed == ${#parts[@]}))
+  ((passed != 0 && passed == ${#parts[@]}))
 }
 
 main "$@"

@@ -43,7 +43,7 @@ prepare() {
 
 # Runs a command on the release files, whatever the caller's environment selects.
 released() {
-  env -u KVORUM_TEST_SERVER -u KVORUM_TEST_CTL -u KVORUM_KUBE_{KEEP,INSTALLED,EXTERNAL,STORE} \
+  env --unset=KVORUM_TEST_{SERVER,CTL} --unset=KVORUM_KUBE_{KEEP,INSTALLED,EXTERNAL,STORE} \
     KVORUM_RELEASE_FILES="$files" KVORUM_TEST_PROGRAMS="$programs" KVORUM_IMAGES="$images" \
     KVORUM_KUBE_SERVER="$programs/kvorum" KVORUM_UPGRADE_FROM="$last_release" "$@"
 }

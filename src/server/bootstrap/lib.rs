@@ -18,6 +18,8 @@ mod new_cluster;
 mod handshake;
 mod identity;
 pub mod ids;
+#[doc(hidden)]
+pub mod image_paths;
 mod initial_cluster;
 mod initial_members;
 mod join;

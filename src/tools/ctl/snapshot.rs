@@ -173,6 +173,7 @@ pub(super) fn restore(session: Session) -> Result<(), Failure> {
         bump_revision: flags.uint("bump-revision"),
         mark_compacted: flags.bool("mark-compacted"),
     };
+    refuse_ambiguous_paths(&options)?;
     let restored =
         kvorum_bootstrap::restore(&options, &progress("Restoring")).map_err(|error| match error {
             RestoreError::BumpFlags => Failure::bad_args(error),
@@ -189,6 +190,20 @@ pub(super) fn restore(session: Session) -> Result<(), Failure> {
             ("revision", &restored.revision.0.to_string()),
         ],
     ));
+    Ok(())
+}
+
+/// A restore into the container's own layer would vanish, and the member would start empty on its volume.
+fn refuse_ambiguous_paths(options: &RestoreOptions) -> Result<(), Failure> {
+    use kvorum_bootstrap::image_paths::{CURRENT, PREVIOUS, inspect, is_in_image};
+    let storage = |base| inspect(base, &options.data_dir, options.wal_dir.as_deref());
+    if is_in_image() && storage(PREVIOUS) > storage(CURRENT) {
+        return Err(Failure::bad_args(format!(
+            "--data-dir {:?} or --wal-dir is relative to {CURRENT}, but its volume or data is under {PREVIOUS}; \
+             use absolute paths",
+            options.data_dir
+        )));
+    }
     Ok(())
 }
 

@@ -82,10 +82,12 @@ impl Directory {
 }
 
 fn caveat(is_only_voter: bool, uncommitted_entries: u64, are_included: bool) -> String {
+    const ONLY: &str =
+        "It was the only voter, so the data lacks writes only if this is an old or partial copy.";
     const LATER: &str = "The data lacks any write that the other members committed without this one.";
     let tail = format!("Log entries not known to be committed: {uncommitted_entries}.");
     match (uncommitted_entries, are_included) {
-        _ if is_only_voter => "It was the only voter, so the data has every acknowledged write.".to_owned(),
+        _ if is_only_voter => ONLY.to_owned(),
         (0, _) => LATER.to_owned(),
         (_, true) => {
             format!("{LATER}\n{tail} They are included, and may hold writes that never took effect.")

@@ -71,3 +71,20 @@ fn the_base_of_a_recoverable_window_needs_force() {
         assert_eq!(keys(&target, 0).await, keys(&source, 0).await);
     });
 }
+
+#[test]
+fn two_deletions_at_once_leave_a_backup() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        put(&source, "key", 500_000).await;
+        store.ok("save --name=p").await;
+        store.ok("save --name=q").await;
+        tokio::join!(store.run("delete p"), store.run("delete q"));
+        let names = store.names().await;
+        assert!(!names.is_empty());
+        for name in names {
+            store.ok(&format!("verify {name}")).await;
+        }
+    });
+}

@@ -45,21 +45,47 @@ pub async fn delete_backup(store: &Store, options: &DeleteOptions<'_>) -> Result
     audit::check_before_deleting(store, &mut catalog, &BTreeSet::from([name.to_owned()]), scratch_dir)
         .await?;
     let mut verified = BTreeSet::new();
-    let losses = loop {
+    let (losses, needed) = loop {
         let Assessment { losses, survivors } = assess(&catalog, catalog.backup(name)?);
         if !losses.is_empty() && !force {
             return Err(refusal(name, &losses));
         }
-        let unverified = survivors.into_iter().find(|backup| !verified.contains(&backup.info.name));
-        let Some(manifest) = unverified.cloned() else { break losses };
+        let unverified = survivors.iter().copied().find(|backup| !verified.contains(&backup.info.name));
+        let Some(manifest) = unverified.cloned() else {
+            break (losses, Vec::from_iter(survivors.iter().map(|backup| backup.info.name.clone())));
+        };
         mark_if_damaged(store, &mut catalog, &manifest, scratch_dir).await?;
         verified.insert(manifest.info.name);
     };
     if !dry_run {
-        let backups = vec![&catalog.backup(name)?.manifest];
-        delete(store, &catalog, &Deletions { backups, ..Deletions::default() }).await?;
+        // Records the inferred histories, which the deletion could change.
+        delete(store, &catalog, &Deletions::default()).await?;
+        delete_manifest(store, name, if force { &[] } else { &needed }).await?;
+        store.delete([catalog.backup(name)?.manifest.snapshot_path()]).await?;
     }
     Ok((deleted(name, catalog.backups.len() - 1), losses))
+}
+
+/// Deletes the manifest, and puts it back if a backup that takes over is gone by then. Of two deletions that rely on
+/// each other's backup, the one that looks last sees the other's manifest missing, so at most one succeeds.
+async fn delete_manifest(store: &Store, name: &str, needed: &[String]) -> Result<()> {
+    let path = Manifest::path(name);
+    let Some(manifest) = store.get(&path).await? else {
+        return Err(Reason::BackupNotFound.error(format!("another command is deleting backup {name}")));
+    };
+    store.delete([path.clone()]).await?;
+    for other in needed {
+        let error = match store.get(&Manifest::path(other)).await {
+            Ok(Some(_)) => continue,
+            Ok(None) => {
+                refusal(name, &[format!("another command is deleting {other}, which would replace it")])
+            }
+            Err(error) => error,
+        };
+        store.put(&path, manifest).await?;
+        return Err(error);
+    }
+    Ok(())
 }
 
 /// Without its manifest, nothing shows what depends on a backup.

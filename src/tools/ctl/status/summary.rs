@@ -241,6 +241,8 @@ impl Summary {
             Vec::from_iter(voters().filter(|member| member.state.is_down()).map(|member| &*member.name));
         let (quorum, up) = (voters().count() / 2 + 1, voters().count() - down.len());
         let down = down.join(", ");
+        let cut_off = self.members.iter().filter(|member| member.state == State::NoLeader);
+        let cut_off = Vec::from_iter(cut_off.map(|member| &*member.name)).join(", ");
         Some(match self.phase {
             Phase::Unreachable if survey.probes.iter().any(|probe| probe.is_denied) => {
                 "Pass --user or a client certificate.".to_owned()
@@ -268,6 +270,9 @@ impl Summary {
                 "Finish the restore, or see `kvorumctl migrate status`.".to_owned()
             }
             Phase::Unavailable => "Fix the causes above, and read the members' logs.".to_owned(),
+            _ if !cut_off.is_empty() => {
+                format!("The leader does not reach {cut_off}. Check the network and TLS to the peer URLs.")
+            }
             _ if down.is_empty() => return None,
             _ => format!(
                 "Start or replace {down}. Further failures that the cluster survives: {}.",
@@ -430,5 +435,9 @@ fn alarms(probes: &[&Probe], name_of: impl Fn(&String) -> String) -> Option<BTre
         let id = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or_default();
         Some(Alarm { alarm: field("alarm:")?.to_owned(), member: name_of(&MemberId(id).to_string()) })
     };
-    Some(statuses.max_by_key(|status| status.raft_applied_index)?.errors.iter().filter_map(parse).collect())
+    if let Some(status) = statuses.max_by_key(|status| status.raft_applied_index) {
+        return Some(status.errors.iter().filter_map(parse).collect());
+    }
+    let alarm = probes.iter().find_map(|probe| probe.health_alarm.clone())?;
+    Some(BTreeSet::from([Alarm { alarm, member: "unknown".to_owned() }]))
 }

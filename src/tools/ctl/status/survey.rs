@@ -39,6 +39,8 @@ pub(super) struct Probe {
     pub auth_enabled: Option<bool>,
     /// It refused the status for lack of credentials.
     pub is_denied: bool,
+    /// The alarm that `/health` names, which needs no credentials. Read only if the status was refused.
+    pub health_alarm: Option<String>,
     /// Why it returned neither a state nor a status, as in "refuses connections".
     pub problem: Option<String>,
 }
@@ -143,6 +145,9 @@ async fn probe(globals: &Globals, client: &Client) -> Probe {
             let problem = diagnosis::endpoint_problem(globals, &probe.url).await;
             probe.problem = problem.or_else(|| Some(format!("returns an error: {}", describe(&error))));
         }
+    }
+    if is_denied && let Ok(health) = client.health().await {
+        probe.health_alarm = health.reason.strip_prefix("ALARM ").map(str::to_owned);
     }
     let is_learner = probe.status.as_ref().is_some_and(|status| status.is_learner)
         || probe.state.as_ref().is_some_and(|state| state.state == kvorum_client::ServerState::Learner);

@@ -131,3 +131,19 @@ fn text_from_the_cluster_is_inert() {
         assert!(text.contains("[2J") && !text.replace('\n', "").contains(char::is_control), "{text:?}");
     }
 }
+
+#[test]
+fn an_alarm_shows_without_credentials() {
+    let summary = summarize(|survey| {
+        for probe in &mut survey.probes {
+            (probe.status, probe.is_denied, probe.health_alarm) = (None, true, Some("NOSPACE".into()));
+        }
+    });
+    assert_eq!(summary.phase, Phase::ReadOnly);
+}
+
+#[test]
+fn a_member_that_the_leader_does_not_reach_needs_action() {
+    let summary = summarize(|survey| status(survey, 2).leader = 0);
+    assert!(summary.action.unwrap().starts_with("The leader does not reach m3."));
+}
