@@ -10,11 +10,12 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use crate::common::bench::{Turn, story};
+use crate::common::programs::program;
 use crate::common::tools::etcd;
 
-const BENCH: &str = env!("CARGO_BIN_EXE_kvorum-bench");
-const CTL: &str = env!("CARGO_BIN_EXE_kvorumctl");
-const SERVER: &str = env!("CARGO_BIN_EXE_kvorum");
+const BENCH: &str = program("kvorum-bench");
+const CTL: &str = program("kvorumctl");
+const SERVER: &str = program("kvorum");
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Returns a command that runs outside the checkout, with its data in `directory`.
