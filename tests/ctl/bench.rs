@@ -13,9 +13,6 @@ use crate::common::bench::{Turn, story};
 use crate::common::programs::program;
 use crate::common::tools::etcd;
 
-const BENCH: &str = program("kvorum-bench");
-const CTL: &str = program("kvorumctl");
-const SERVER: &str = program("kvorum");
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Returns a command that runs outside the checkout, with its data in `directory`.
@@ -45,8 +42,9 @@ fn the_wrapper_runs_the_comparison_and_updates_a_page() {
         fs::write(&page, "intro\n<!-- generated: server -->\nold\n<!-- end of generated: server -->\nrest\n")
             .unwrap();
         let line = "bench versus-etcd --rows put-1 --rounds 1 --seconds 8 --scale 0.001 --out page.txt";
-        let mut command = command(CTL, line, bench.folder());
-        let (code, _, log) = outcome(command.args(["--kvorum", SERVER, "--etcd"]).arg(etcd().path)).await;
+        let mut command = command(program("kvorumctl"), line, bench.folder());
+        let (code, _, log) =
+            outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
         assert_eq!(code, Some(0), "{log}");
         let text = fs::read_to_string(page).unwrap();
         assert!(
@@ -66,8 +64,9 @@ fn the_wrapper_runs_the_comparison_and_updates_a_page() {
 fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
     story(Turn::Shared, LIMIT, async |bench| {
         let line = "bench versus-etcd --kvorum-only --rows keys-get --seconds 3600 --scale 0.01 --kvorum";
-        let mut command = command(CTL, line, bench.folder());
-        let mut child = command.arg(SERVER).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut command = command(program("kvorumctl"), line, bench.folder());
+        let mut child =
+            command.arg(program("kvorum")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
         while !log.next_line().await.unwrap().expect("the initial load is reported").contains("keys-load") {}
         kill_process(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
@@ -93,7 +92,7 @@ fn the_wrapper_looks_beside_itself_and_then_on_the_path() {
             fs::write(&script, format!("#!/bin/sh\necho \"$@\"\nexit {code}\n")).unwrap();
             install(&script, to).await;
         };
-        install(CTL.as_ref(), "kvorumctl").await;
+        install(program("kvorumctl").as_ref(), "kvorumctl").await;
         let line = "bench --conns 2 versus-etcd --rounds 0x2 --kvorum-only --rows put";
         let run = async || outcome(&mut command(directory.join("kvorumctl"), line, directory)).await;
 
@@ -119,9 +118,12 @@ fn the_wrapper_and_the_benchmark_have_the_same_flags() {
             names.sort();
             names
         };
-        let own = flags(BENCH, "versus-etcd --help").await;
+        let own = flags(program("kvorum-bench"), "versus-etcd --help").await;
         assert!(own.contains(&"--kvorum-only".to_owned()), "{own:?}");
-        let (wrapper, group) = (flags(CTL, "bench versus-etcd --help").await, flags(CTL, "help bench").await);
+        let (wrapper, group) = (
+            flags(program("kvorumctl"), "bench versus-etcd --help").await,
+            flags(program("kvorumctl"), "help bench").await,
+        );
         let specific =
             |names: Vec<String>| names.into_iter().filter(|name| !group.contains(name)).collect::<Vec<_>>();
         assert_eq!(specific(wrapper), specific(own));
@@ -141,7 +143,7 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
             ("large-store --gb 0", 128, "--gb (KVORUM_STORE_GB) is \"0\"; use a number from"),
         ] {
-            let mut command = command(BENCH, line, bench.folder());
+            let mut command = command(program("kvorum-bench"), line, bench.folder());
             let (code, _, error) = outcome(command.env("KVORUM_WORKLOAD_SCALE", "half")).await;
             assert!(code == Some(expected_code) && error.contains(expected), "{line}: {code:?}: {error}");
         }
