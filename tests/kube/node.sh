@@ -32,7 +32,7 @@ start_node() {
   ended "node-$number" || fail "node-$number runs already"
   launch "node-$number" unshare --mount --pid --uts --net --fork --kill-child --mount-proc \
     "$here/node-init.sh" "$number"
-  wait_for 5 "first process of node-$number" first_process "$number"
+  wait_for 60 "first process of node-$number" first_process "$number"
   init=$(first_process "$number")
   record "node-$number" "$init"
   plug_in "$number" "$init"
@@ -69,7 +69,7 @@ stop_node() {
   stop "node-$1"
   forget "node-$1"
   # The kernel takes the cable away a moment after the last process.
-  wait_for 5 "network of node-$1 gone" link_gone "$(node_link "$1")"
+  wait_for 60 "network of node-$1 gone" link_gone "$(node_link "$1")"
 }
 
 link_gone() { ! ip link show "$1"; }

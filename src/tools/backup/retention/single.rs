@@ -102,7 +102,7 @@ async fn delete_unreadable(
     if !options.dry_run {
         // The manifest goes last, so that an interrupted deletion can be repeated.
         store.delete(snapshot.iter().map(|file| format!("{BACKUPS}/{name}/{file}"))).await?;
-        store.delete([Manifest::path(name)].into_iter()).await?;
+        store.delete([Manifest::path(name)]).await?;
     }
     Ok((deleted(name, catalog.backups.len()), losses))
 }

@@ -107,8 +107,10 @@ mod tests {
         let me = std::process::id();
         assert_eq!(listeners([endpoint.as_str()].into_iter()), [me]);
         let before = Usage::now(&[me]);
-        let start = std::time::Instant::now();
-        while start.elapsed() < Duration::from_millis(40) {}
+        // A busy machine may give this process no CPU for a while, so this counts CPU time.
+        let cpu_time = || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap();
+        let start = cpu_time();
+        while cpu_time() - start < Duration::from_millis(60) {}
         let used = Usage::now(&[me]).since(&before);
         assert!(
             used.servers.is_some_and(|time| time > Duration::ZERO) && used.own > Duration::ZERO,
