@@ -1,8 +1,8 @@
 //! Member and cluster IDs as etcd computes them, so that the same flags give the same IDs.
 
+use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::types::{ClusterId, MemberId};
-use sha1::{Digest, Sha1};
 
 use super::initial_cluster::InitialCluster;
 
@@ -20,8 +20,8 @@ pub fn added_member_id(peer_urls: &[HostUrl], unix_seconds: i64) -> MemberId {
 pub fn cluster_id(members: impl IntoIterator<Item = MemberId>) -> ClusterId {
     let mut ids: Vec<u64> = members.into_iter().map(|member| member.0).collect();
     ids.sort_unstable();
-    let mut hash = Sha1::new();
-    ids.iter().for_each(|id| hash.update(id.to_be_bytes()));
+    let mut hash = Context::new(&SHA1);
+    ids.iter().for_each(|id| hash.update(&id.to_be_bytes()));
     ClusterId(first_eight_bytes(hash))
 }
 
@@ -33,16 +33,14 @@ pub fn founding_ids(cluster: &InitialCluster, token: &str) -> Vec<(MemberId, Str
 fn hash_of_urls(urls: &[HostUrl], ending: &str) -> u64 {
     let mut texts: Vec<&str> = urls.iter().map(HostUrl::as_str).collect();
     texts.sort_unstable();
-    let mut hash = Sha1::new();
-    texts.iter().for_each(|text| hash.update(text));
-    hash.update(ending);
+    let mut hash = Context::new(&SHA1);
+    texts.iter().for_each(|text| hash.update(text.as_bytes()));
+    hash.update(ending.as_bytes());
     first_eight_bytes(hash)
 }
 
-fn first_eight_bytes(hash: Sha1) -> u64 {
-    let digest: [u8; 20] = hash.finalize().into();
-    let [a, b, c, d, e, f, g, h, ..] = digest;
-    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+fn first_eight_bytes(hash: Context) -> u64 {
+    hash.finish().as_ref().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]

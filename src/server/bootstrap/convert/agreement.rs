@@ -12,12 +12,12 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use kvorum_client::Waiting;
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 use serde::{Deserialize, Serialize};
-use sha1::{Digest, Sha1};
 
 use super::safety::{self, Content, Report};
 use crate::identity::{Nonce, Seen};
@@ -46,9 +46,10 @@ impl Record {
 
     /// Returns the hash that names the converted cluster's epoch. Its definition must not change.
     pub(super) fn epoch_hash(&self) -> u64 {
-        let mut hash = Sha1::new_with_prefix(self.content.fingerprint.to_be_bytes());
-        self.disks.iter().for_each(|disk| hash.update(disk.nonce.0.to_be_bytes()));
-        hash.finalize().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+        let mut hash = Context::new(&SHA1);
+        hash.update(&self.content.fingerprint.to_be_bytes());
+        self.disks.iter().for_each(|disk| hash.update(&disk.nonce.0.to_be_bytes()));
+        hash.finish().as_ref().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
     }
 
     fn names(&self, member: MemberId, staged: &Record) -> bool {

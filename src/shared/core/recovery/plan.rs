@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use sha1::{Digest, Sha1};
+use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 
 use super::epoch::{Epoch, PlanId};
 use super::position::Position;
@@ -334,10 +334,10 @@ fn run(position: &Position, at: u64) -> Option<LogId> {
 
 /// A name that stands for everything that the plan was made on and comes to.
 fn name(survivors: &[Survivor], source: &Survivor, membership: &Membership, verdict: &Verdict) -> PlanId {
-    let mut hash = Sha1::new();
+    let mut hash = Context::new(&SHA1);
     let mut add = |text: String| {
         hash.update(text.as_bytes());
-        hash.update([0]);
+        hash.update(&[0]);
     };
     for Survivor { name, position } in survivors {
         let Position { cluster_id, epoch, member_id, disk, checksum, .. } = position;
@@ -346,7 +346,7 @@ fn name(survivors: &[Survivor], source: &Survivor, membership: &Membership, verd
     }
     add(format!("{} of {:?} at {}", source.name, membership.voters, membership.index));
     add(verdict.to_string());
-    let text: String = hash.finalize().iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+    let text: String = hash.finish().as_ref().iter().take(6).map(|byte| format!("{byte:02x}")).collect();
     text.parse().unwrap_or_else(|_| unreachable!("hex digits are letters and digits"))
 }
 
