@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 pub(super) use kvorum_client::ServerState;
-use kvorum_client::{Compared, HistoryState, Link, MemberState, StandbyState, Waiting};
+use kvorum_client::{Compared, HistoryState, Link, MemberState, RepairState, StandbyState, Waiting};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Position;
@@ -27,6 +27,10 @@ pub struct Standing {
     pub standby: Option<StandbyState>,
     #[doc(hidden)]
     pub history: Option<HistoryState>,
+    #[doc(hidden)]
+    pub repair: Option<RepairState>,
+    #[doc(hidden)]
+    pub stepped_aside: bool,
     /// The cluster's feature level, as far as this member has applied the log.
     pub feature_level: FeatureLevel,
 }
@@ -60,6 +64,8 @@ pub(super) fn running(
         compared: standing.compared.clone(),
         standby: standing.standby.clone(),
         history: standing.history.clone(),
+        repair: standing.repair.clone(),
+        stepped_aside: standing.stepped_aside,
         ..MemberState::starting("")
     };
     if standing.is_removed {

@@ -39,8 +39,8 @@ pub use http_client::HttpClient;
 pub use keep_alive::KeepAlive;
 pub use names::{Names, SrvTarget};
 pub use state::{
-    Agreement, Compared, HistoryState, Link, Measured, MemberState, ServerState, StandbyPhase, StandbyState,
-    Waiting,
+    Agreement, Compared, HistoryState, Link, Measured, MemberState, RepairState, ServerState, StandbyPhase,
+    StandbyState, Waiting,
 };
 pub use stream::ResponseStream;
 #[doc(hidden)]

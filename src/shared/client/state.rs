@@ -57,6 +57,26 @@ pub struct MemberState {
     /// Absent below feature level 2, and until the leader has assigned it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryState>,
+    /// Absent unless the member has found damage in its files since it started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repair: Option<RepairState>,
+    /// Another program has filled the member's volume. It does not lead, and returns when there is free space.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stepped_aside: bool,
+}
+
+/// The damage that a member has found in its own files, and its repairs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RepairState {
+    /// The damage that waits for its repair. Empty if there is none.
+    pub damage: String,
+    /// How long the member has been damaged without repairing anything.
+    pub stalled_seconds: u64,
+    /// The number of repairs since the member started.
+    pub repairs: u64,
+    /// The damage that the last repair removed.
+    pub last_repaired: String,
 }
 
 /// Distinguishes a cluster from one that was recreated with the same cluster ID. Recovery keeps it.

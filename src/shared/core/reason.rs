@@ -38,6 +38,8 @@ pub enum ReasonCode {
     DataLost,
     /// The initial members were not restored from the same snapshot.
     SnapshotMismatch,
+    /// The data directory is a copy: its member was seen running at its registered address.
+    DataCopied,
 
     /// The member to remove or promote does not exist.
     MemberNotFound,
@@ -56,6 +58,10 @@ pub enum ReasonCode {
     CredentialRejected,
     /// The member has not caught up with the cluster since it started. The request had no effect.
     CatchingUp,
+    /// The member's volume is full, so it has stepped aside. The request had no effect.
+    SteppedAside,
+    /// The member is repairing the data that the request needs. The request had no effect.
+    Repairing,
     /// The member requires authentication, which is not enabled yet. The request had no effect.
     AuthPending,
     /// Authentication cannot be disabled, because the member requires it.

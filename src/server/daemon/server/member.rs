@@ -159,6 +159,7 @@ impl Member {
                 id: format!("{:016x}", history.id),
                 since_revision: history.since_revision.0,
             }),
+            ..Standing::default()
         };
         let state = self.state.clone();
         bootstrap::Running {

@@ -305,6 +305,26 @@ impl<'a> Build<'a> {
                 "Free space below which NOSPACE is raised.",
                 &["volume"],
             ),
+            disk_stepped_aside: self.gauge(
+                "kvorum_disk_stepped_aside",
+                "1 while another program has filled the member's volume.",
+            ),
+        }
+    }
+
+    pub(super) fn repair(&self) -> super::Repair {
+        let repairs = self.counters("kvorum_storage_repairs_total", "Repairs of damaged data.", &["kind"]);
+        // An alert on the increase needs a series that starts at zero.
+        for kind in ["segment", "checkpoint", "wal"] {
+            repairs.with_label_values(&[kind]);
+        }
+        super::Repair {
+            scrubbed_bytes: self
+                .counter("kvorum_storage_scrubbed_bytes_total", "Bytes that the scrub has verified."),
+            scrubs: self
+                .counter("kvorum_storage_scrubs_total", "Completed passes of the scrub over all files."),
+            damaged: self.gauge("kvorum_storage_damaged", "1 while damaged data waits for its repair."),
+            repairs,
         }
     }
 

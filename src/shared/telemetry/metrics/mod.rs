@@ -55,6 +55,8 @@ pub struct Families {
     pub tls: Tls,
     pub disk: Disk,
     pub capacity: Capacity,
+    #[doc(hidden)]
+    pub repair: Repair,
     pub health: Health,
     pub own: Own,
     grpc: rpc::Families,
@@ -207,6 +209,18 @@ pub struct Capacity {
     pub disk_reserve_bytes: IntGaugeVec,
     #[doc(hidden)]
     pub disk_segment_bytes: IntGauge,
+    #[doc(hidden)]
+    pub disk_stepped_aside: IntGauge,
+}
+
+/// `kvorum_storage_*`: the scrub, and the repair of damaged files.
+#[doc(hidden)]
+pub struct Repair {
+    pub scrubbed_bytes: IntCounter,
+    pub scrubs: IntCounter,
+    pub damaged: IntGauge,
+    /// Label `kind`.
+    pub repairs: IntCounterVec,
 }
 
 /// What probes were told.
@@ -249,6 +263,7 @@ impl Metrics {
             tls: build.tls(),
             disk: build.disk(),
             capacity: build.capacity(),
+            repair: build.repair(),
             health: build.health(),
             own: build.own(),
             grpc: rpc::Families::new(&build, extensive),

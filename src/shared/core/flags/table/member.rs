@@ -83,6 +83,15 @@ pub(super) const KVORUM: &[Flag] = &[
          metadata or, with --kvorum-service-credentials-file, the operator credential. The operator must \
          know of every membership change to prove that a quorum-loss recovery loses no data.",
     ),
+    Flag::bool("kvorum-strict-peer-urls", "false").releases(Releases::Kvorum).help(
+        "Take part in the cluster only at a peer URL that the member list has for this member, and admit only \
+         peers that do. This stops a copy of a data directory even while its original is down. To move a member, \
+         run member update first.",
+    ),
+    Flag::uint("kvorum-scrub-bytes-per-second", "2097152")
+        .releases(Releases::Kvorum)
+        .range("0 turns the scrub off")
+        .help("Rate at which the member verifies its files in the background."),
     Flag::text("kvorum-service-credentials-file", "").releases(Releases::Kvorum).help(
         "File with the hashes of service credentials, one per line: operator sha256:HEX or backup \
          sha256:HEX. The operator credential acts as root, and is required for bootstrap grants and managed \
