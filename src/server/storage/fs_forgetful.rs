@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use rand::Rng;
@@ -26,8 +26,10 @@ struct Names {
     syncs_left: Option<usize>,
     /// Changes and syncs left until power is lost; `None` never is.
     operations_left: Option<usize>,
-    /// What the disk holds; `None`: whatever comes.
+    /// The size of the volume; `None` is unlimited.
     capacity: Option<u64>,
+    /// The part of the volume that other programs use.
+    foreign_bytes: u64,
     /// Writes left until files can no longer grow.
     writes_left: Option<usize>,
     counts: Counts,
@@ -43,10 +45,9 @@ pub struct Counts {
     pub written_bytes: usize,
 }
 
-#[derive(Default)]
 struct Memory {
     bytes: Mutex<Bytes>,
-    home: Mutex<Option<Forgetful>>,
+    home: Weak<Mutex<Names>>,
 }
 
 #[derive(Default)]
@@ -61,18 +62,25 @@ impl Forgetful {
     /// The disk as it may look after power is lost: each page written since its file's last sync is
     /// there or not, by the toss of a coin.
     pub fn crash(&self, coin: &mut impl Rng) -> Forgetful {
-        let after = Forgetful::default();
         let names = self.0.lock();
-        let mut survivors = BTreeMap::new();
-        for (path, file) in &names.durable {
-            let bytes = file.bytes.lock().survivors(coin);
-            let file = Memory::default();
-            *file.bytes.lock() = Bytes { now: bytes.clone(), durable: bytes, ..Bytes::default() };
-            *file.home.lock() = Some(after.clone());
-            survivors.insert(path.clone(), Arc::new(file));
-        }
-        *after.0.lock() = Names { now: survivors.clone(), durable: survivors, ..Names::default() };
-        after
+        let files = names.durable.iter().map(|(path, file)| (path, file.bytes.lock().survivors(coin)));
+        Self::copy(&names, files.collect())
+    }
+
+    /// Returns a copy with only what has been synced.
+    pub fn copy_synced(&self) -> Forgetful {
+        let names = self.0.lock();
+        let files = names.durable.iter().map(|(path, file)| (path, file.bytes.lock().durable.clone()));
+        Self::copy(&names, files.collect())
+    }
+
+    /// Returns a copy with all that a process can read.
+    pub fn copy_all(&self) -> Forgetful {
+        let names = self.0.lock();
+        Self::copy(
+            &names,
+            names.now.iter().map(|(path, file)| (path, file.bytes.lock().now.clone())).collect(),
+        )
     }
 
     /// Makes a random subset of the unsynced creations, renames and removals durable. Each is atomic.
@@ -122,28 +130,78 @@ impl Forgetful {
         self.0.lock().operations_left == Some(0)
     }
 
-    /// It tells how much is free of so much, and takes more all the same.
+    /// Sets the size of the volume. A write that does not fit stores what does, and fails with `StorageFull`.
     pub fn hold(&self, capacity: u64) {
         self.0.lock().capacity = Some(capacity);
     }
 
-    /// Changes one byte of a file behind everybody's back.
+    /// Lets another program take all free space except `free_bytes`. It keeps what it has taken before.
+    pub fn fill(&self, free_bytes: u64) {
+        let mut names = self.0.lock();
+        names.foreign_bytes += names.space().free.saturating_sub(free_bytes);
+    }
+
+    /// Frees the space that [`Self::fill`] has taken.
+    pub fn unfill(&self) {
+        self.0.lock().foreign_bytes = 0;
+    }
+
+    /// Flips one bit of a file, both in the cache and on the disk.
     pub fn flip(&self, path: &Path, offset: usize) {
         let names = self.0.lock();
         let mut bytes = names.now[path].bytes.lock();
         bytes.now[offset] ^= 0x40;
-        bytes.durable = bytes.now.clone();
+        if let Some(byte) = bytes.durable.get_mut(offset) {
+            *byte ^= 0x40;
+        }
     }
 
-    /// Returns whether the disk is full.
-    fn count_write(&self, bytes: usize) -> io::Result<bool> {
+    /// Durably shortens a file, which may be open.
+    pub fn truncate(&self, path: &Path, size: usize) {
+        let names = self.0.lock();
+        let mut bytes = names.now[path].bytes.lock();
+        bytes.now.truncate(size);
+        bytes.durable.truncate(size);
+        bytes.written.retain(|page| page * PAGE_BYTES < size);
+    }
+
+    /// Durably removes a file's name. A process that has it open can still use it.
+    pub fn unlink(&self, path: &Path) {
+        let mut names = self.0.lock();
+        names.now.remove(path);
+        names.durable.remove(path);
+    }
+
+    /// Returns a volume of the same size with these files, all of them synced.
+    fn copy(names: &Names, files: Vec<(&PathBuf, Vec<u8>)>) -> Forgetful {
+        let copy = Forgetful::default();
+        let create = |now: Vec<u8>| copy.new_file(Bytes { durable: now.clone(), now, ..Bytes::default() });
+        let files: BTreeMap<_, _> =
+            files.into_iter().map(|(path, bytes)| (path.clone(), create(bytes))).collect();
+        let Names { capacity, foreign_bytes, .. } = *names;
+        *copy.0.lock() =
+            Names { now: files.clone(), durable: files, capacity, foreign_bytes, ..Names::default() };
+        copy
+    }
+
+    fn new_file(&self, bytes: Bytes) -> Arc<Memory> {
+        Arc::new(Memory { bytes: bytes.into(), home: Arc::downgrade(&self.0) })
+    }
+
+    /// Returns how many of `bytes` are written, if they would grow their file by `growth`.
+    fn count_write(&self, bytes: usize, growth: usize) -> io::Result<usize> {
         self.count_operation()?;
         let mut names = self.0.lock();
         names.counts.writes += 1;
         names.counts.written_bytes += bytes;
         let left = names.writes_left;
         names.writes_left = left.map(|left| left.saturating_sub(1));
-        Ok(left == Some(0))
+        Ok(match growth {
+            0 => bytes,
+            _ if left == Some(0) => bytes / 2,
+            _ if names.capacity.is_none() => bytes,
+            _ => bytes.saturating_sub((growth as u64).saturating_sub(names.space().free) as usize),
+        })
     }
 
     /// Returns whether the sync succeeds.
@@ -167,6 +225,14 @@ impl Forgetful {
         }
         *left = left.map(|left| left - 1);
         Ok(())
+    }
+}
+
+impl Names {
+    fn space(&self) -> Space {
+        let used: usize = self.now.values().map(|file| file.bytes.lock().now.len()).sum();
+        let total = self.capacity.unwrap_or(u64::MAX);
+        Space { total, free: total.saturating_sub(used as u64).saturating_sub(self.foreign_bytes) }
     }
 }
 
@@ -205,8 +271,7 @@ impl Fs for Forgetful {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.count_operation()?;
-        let file = Arc::new(Memory::default());
-        *file.home.lock() = Some(self.clone());
+        let file = self.new_file(Bytes::default());
         self.0.lock().now.insert(path.to_owned(), Arc::clone(&file));
         Ok(file)
     }
@@ -232,10 +297,7 @@ impl Fs for Forgetful {
     }
 
     fn space(&self, _: &Path) -> io::Result<Space> {
-        let names = self.0.lock();
-        let used: usize = names.now.values().map(|file| file.bytes.lock().now.len()).sum();
-        let total = names.capacity.unwrap_or(u64::MAX);
-        Ok(Space { total, free: total.saturating_sub(used as u64) })
+        Ok(self.0.lock().space())
     }
 
     fn sync_folder(&self, folder: &Path) -> io::Result<()> {
@@ -253,10 +315,14 @@ impl Fs for Forgetful {
 
 impl File for Memory {
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let is_full = self.home.lock().as_ref().map_or(Ok(false), |home| home.count_write(data.len()))?;
+        let growth = (offset as usize + data.len()).saturating_sub(self.bytes.lock().now.len());
+        let home = self.home.upgrade().map(Forgetful);
+        let count = home.map_or(Ok(data.len()), |home| home.count_write(data.len(), growth))?;
+        let (fails, data) = (count < data.len(), &data[..count]);
+        if fails && data.is_empty() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let mut bytes = self.bytes.lock();
-        let fails = is_full && offset as usize + data.len() > bytes.now.len();
-        let data = if fails { &data[..data.len() / 2] } else { data };
         let end = offset as usize + data.len();
         if bytes.now.len() < end {
             bytes.now.resize(end, 0);
@@ -279,7 +345,7 @@ impl File for Memory {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let succeeds = self.home.lock().as_ref().map_or(Ok(true), Forgetful::count_sync)?;
+        let succeeds = self.home.upgrade().map_or(Ok(true), |home| Forgetful(home).count_sync())?;
         let mut bytes = self.bytes.lock();
         if !succeeds {
             // Linux marks these pages as clean.
@@ -288,5 +354,29 @@ impl File for Memory {
         }
         bytes.sync();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filled_volume_takes_only_what_fits_also_after_a_crash() {
+        let (fs, root, path) = (Forgetful::default(), Path::new("/"), Path::new("/file"));
+        fs.hold(1000);
+        let file = fs.create(path).unwrap();
+        file.write_at(&[1; 100], 0).unwrap();
+        fs.fill(30);
+        assert_eq!(file.write_at(&[2; 100], 50).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert_eq!((file.size_bytes().unwrap(), fs.space(root).unwrap().free), (130, 0));
+        file.write_at(&[3; 130], 0).unwrap();
+        assert!(fs.copy_synced().open(path).is_err() && fs.copy_all().open(path).is_ok());
+        file.sync_data().and_then(|()| fs.sync_folder(root)).unwrap();
+
+        let fs = fs.crash(&mut rand::rng());
+        assert_eq!(fs.space(root).unwrap().free, 0);
+        fs.unfill();
+        assert_eq!(fs.space(root).unwrap().free, 870);
     }
 }
