@@ -1,17 +1,19 @@
-//! An administrator who replaces members and moves the leadership, through any member that runs.
-//!
-//! A replacement adds before it removes, so the cluster never has fewer voters than at its start.
+//! An administrator who replaces members, registers new addresses, deletes bulk data and moves the leadership,
+//! through any member that runs.
 
 use std::time::Duration;
 
 use kvorum_core::membership::{Change, Refusal};
 use kvorum_core::types::MemberId;
 use kvorum_raft::{Condition, Error, Role};
+use kvorum_state::apply::{Command, Rejection};
 use tokio::time::sleep;
 
 use crate::member::{self, POLL_INTERVAL, Server};
+use crate::space::Growth;
 use crate::trace::{self, count, log};
-use crate::world::{Id, Machine, World, millis, world};
+use crate::world::{Id, Machine, World, millis, random, world};
+use crate::{copies, space};
 
 /// After this time another member repeats a step, even if the first request is still in flight.
 const RETRY_INTERVAL: Duration = millis(700);
@@ -30,6 +32,8 @@ pub(crate) struct Replacement {
     pub old: Id,
     pub new: Id,
     pub as_learner: bool,
+    /// The cluster has one voter fewer meanwhile, instead of one more.
+    pub removes_first: bool,
     pub step: Step,
 }
 
@@ -37,7 +41,21 @@ pub(crate) struct Replacement {
 pub(crate) struct Admin {
     pub replacement: Option<Replacement>,
     pub transfer_to: Option<Id>,
+    /// The member whose address after its move is to be registered.
+    pub update: Option<Id>,
     retry_at: Duration,
+}
+
+impl Admin {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.replacement.is_none() && self.update.is_none()
+    }
+}
+
+pub(crate) fn begin_replacement(world: &mut World, old: Id, as_learner: bool, removes_first: bool) {
+    let (new, step) =
+        (world.originals().count() as Id + 1, if removes_first { Step::Remove } else { Step::Add });
+    world.admin.replacement = Some(Replacement { old, new, as_learner, removes_first, step });
 }
 
 pub(crate) async fn run(server: Server) {
@@ -51,7 +69,19 @@ pub(crate) async fn run(server: Server) {
                 count("leadership transferred");
             }
         }
-        if let Some(replacement) = world(claim_step)
+        // Chance keeps one failing member from taking every turn.
+        if random(0..2) == 0 || !world(claim_turn) {
+            continue;
+        }
+        if let Some(id) = world(|world| world.admin.update)
+            && update_member(&server, id).await
+        {
+            world(|world| copies::finish_update(world, id));
+        }
+        if world(|world| world.space.growth) == Some(Growth::Deleting) {
+            space::delete_bulk_data(&server).await;
+        }
+        if let Some(replacement) = world(|world| world.admin.replacement)
             && take_step(&server, replacement).await
         {
             world(|world| finish_step(world, replacement));
@@ -59,14 +89,25 @@ pub(crate) async fn run(server: Server) {
     }
 }
 
-fn claim_step(world: &mut World) -> Option<Replacement> {
-    let replacement = world.admin.replacement.filter(|_| trace::now() >= world.admin.retry_at)?;
-    world.admin.retry_at = trace::now() + RETRY_INTERVAL;
-    Some(replacement)
+fn claim_turn(world: &mut World) -> bool {
+    let has_work = !world.admin.is_idle() || world.space.growth == Some(Growth::Deleting);
+    let is_due = has_work && trace::now() >= world.admin.retry_at;
+    if is_due {
+        world.admin.retry_at = trace::now() + RETRY_INTERVAL;
+    }
+    is_due
+}
+
+/// Returns whether the member list has the member's new address, or no longer has the member.
+async fn update_member(server: &Server, id: Id) -> bool {
+    let update = Command::UpdateMember { member: MemberId(id), peer_urls: copies::urls_after_move(id) };
+    let result = server.raft.propose(update).await.map(drop);
+    log(format_args!("member update of m{id}: {result:?}"));
+    matches!(result, Ok(()) | Err(Error::Rejected(Rejection::Membership(Refusal::NotFound))))
 }
 
 /// Returns whether the step is done, by this request or an earlier one.
-async fn take_step(server: &Server, Replacement { old, new, as_learner, step }: Replacement) -> bool {
+async fn take_step(server: &Server, Replacement { old, new, as_learner, step, .. }: Replacement) -> bool {
     let (change, if_repeated) = match step {
         Step::Add => (Change::Add(member::record(new, as_learner)), Refusal::IdExists),
         Step::Promote => (Change::Promote(MemberId(new)), Refusal::NotLearner),
@@ -90,13 +131,15 @@ fn finish_step(world: &mut World, done: Replacement) {
     let (event, next) = match done.step {
         Step::Add => {
             let allowed_level = world.machines[&done.old].allowed_level;
-            world.machines.insert(done.new, Machine { allowed_level, ..Machine::default() });
+            world.machines.insert(done.new, Machine::new(&world.config, allowed_level));
             ("member added", Some(if done.as_learner { Step::Promote } else { Step::AwaitVote }))
         }
-        Step::Promote | Step::AwaitVote => ("member became a voter", Some(Step::Remove)),
+        Step::Promote | Step::AwaitVote => {
+            ("member became a voter", (!done.removes_first).then_some(Step::Remove))
+        }
         Step::Remove => {
             world.machines.entry(done.old).and_modify(|machine| machine.is_removed = true);
-            ("member removed", None)
+            ("member removed", done.removes_first.then_some(Step::Add))
         }
     };
     count(event);

@@ -11,25 +11,29 @@ use kvorum_raft::Error;
 use kvorum_state::apply::{Command, Outcome, Rejection};
 use kvorum_state::lease::LeaseCommand;
 use kvorum_state::mvcc::{
-    Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, RangeOp, TxnOp,
+    self, Compare, CompareResult, CompareTarget, DeleteOp, KeyRange, Op, PutOp, RangeOp, TxnOp,
 };
-use kvorum_state::watch::{Create, Filters, Message, Next, Stream, WatchId};
+use kvorum_state::watch::{CloseReason, Create, Filters, Message, Next, Stream, WatchId};
+use rand::RngCore;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use crate::history::tag;
-use crate::leases;
 use crate::member::{POLL_INTERVAL, Server};
+use crate::space::{self, Growth};
 use crate::trace::{count, fail, log};
 use crate::world::{config, machine, millis, pausable, random, world};
+use crate::{copies, leases};
 
 const KEYS: u64 = 8;
+const BULK_VALUE_BYTES: usize = 32 << 10;
 
 pub(crate) fn spawn(server: &Server) {
     spawn_local(pausable(server.id, send_requests(server.clone())));
     spawn_local(pausable(server.id, renew_leases(server.clone())));
     spawn_local(pausable(server.id, watch(server.clone())));
     spawn_local(pausable(server.id, probe(server.clone())));
+    spawn_local(pausable(server.id, grow(server.clone())));
 }
 
 fn random_key() -> Bytes {
@@ -61,7 +65,10 @@ async fn request(server: &Server) {
         38..48 => swap(server, limit).await,
         48..52 => {
             let delete = DeleteOp { range: KeyRange::One(random_key()), prev_kv: true };
-            _ = server.raft.propose(Command::DeleteRange(delete)).await;
+            let response = server.raft.propose(Command::DeleteRange(delete)).await;
+            if let Ok(Outcome::DeleteRange(result)) = response.map(|proposed| proposed.outcome) {
+                world(|world| world.history.check_previous(result.revision, &result.prev_kvs));
+            }
         }
         52..82 => read(server).await,
         82..94 => grant_lease(server).await,
@@ -79,18 +86,33 @@ async fn request(server: &Server) {
     }
 }
 
-/// Proposes a command with a unique value, and gives up after `limit`. Returns whether it was stored.
-async fn write(server: &Server, limit: Duration, command: impl FnOnce(&Bytes) -> Command) -> bool {
+fn new_value(server: &Server) -> Bytes {
     let padding = if random(0..8) == 0 { random(500..3000) } else { random(0..50) };
     // The WAL compresses entries from 4 KiB.
     let padding = if padding > 2500 { padding + 2000 } else { padding };
-    let value = world(|world| world.history.begin_write(server.id, padding as usize));
+    // The padding is compressible, and so similar in all values that segments store deltas.
+    let digits = (0_u64..).flat_map(|n| (n * n * n).to_string().into_bytes());
+    world(|world| world.history.begin_write(server.id, &digits.take(padding as usize).collect::<Vec<_>>()))
+}
+
+/// Proposes a command with a unique value, and gives up after `limit`. Returns whether it was stored.
+async fn write(
+    server: &Server,
+    limit: Duration,
+    value: Bytes,
+    command: impl FnOnce(&Bytes) -> Command,
+) -> bool {
     let response = timeout(limit, server.raft.propose(command(&value))).await;
     let (name, grace) = (tag(&value), config().tick);
     let stored_at = match response.map(|response| response.map(|proposed| proposed.outcome)) {
         Ok(Ok(Outcome::Put(result))) => Some(result.revision),
         Ok(Ok(Outcome::Txn(result))) => Some(result.revision).filter(|_| result.succeeded),
         Ok(Err(Error::Rejected(Rejection::LeaseNotFound))) => None,
+        Ok(Err(Error::Rejected(Rejection::NoSpace))) => {
+            log(format_args!("write {name} refused: no space"));
+            space::check_refusal(server.id);
+            None
+        }
         Ok(other @ (Ok(_) | Err(Error::Rejected(_)))) => {
             fail("response", format_args!("{name} returned {other:?}"))
         }
@@ -116,23 +138,58 @@ async fn write(server: &Server, limit: Duration, command: impl FnOnce(&Bytes) ->
 }
 
 async fn put(server: &Server, limit: Duration) -> bool {
-    write(server, limit, |value| Command::Put(put_op(random_key(), value, LeaseId(0)))).await
+    write(server, limit, new_value(server), put_random_key).await
+}
+
+fn put_random_key(value: &Bytes) -> Command {
+    Command::Put(put_op(random_key(), value, LeaseId(0)))
+}
+
+/// The only client of a copy.
+pub(crate) async fn write_through_copy(server: Server) {
+    while !world(|world| world.is_quiet) {
+        let value = new_value(&server);
+        if copies::is_barred(server.id) {
+            count("write sent to a copy");
+            world(|world| world.history.forbid_write(&value, "copy"));
+            _ = timeout(config().timing.election, server.raft.propose(put_random_key(&value))).await;
+        } else if write(&server, Duration::MAX, value, put_random_key).await {
+            count("copy served in place of its stopped twin");
+        }
+        sleep(millis(random(1..400))).await;
+    }
+}
+
+/// Puts large, incompressible values under new keys while the data is meant to grow.
+async fn grow(server: Server) {
+    loop {
+        if world(|world| world.space.growth) == Some(Growth::Writing) {
+            let mut padding = vec![0; BULK_VALUE_BYTES];
+            let value = world(|world| {
+                world.rng.fill_bytes(&mut padding);
+                world.history.begin_write(server.id, &padding)
+            });
+            let put = |value: &Bytes| Command::Put(put_op(space::bulk_key(&tag(value)), value, LeaseId(0)));
+            write(&server, Duration::MAX, value, put).await;
+        }
+        sleep(2 * POLL_INTERVAL).await;
+    }
 }
 
 /// Writes two keys if the first has not changed since this member last saw it.
 async fn swap(server: &Server, limit: Duration) {
     let (key, store) = (random_key(), server.state.store());
-    let seen = store.get_at(&key, store.revision()).map_or(Revision(0), |kv| kv.mod_revision);
-    let compare = Compare {
-        range: KeyRange::One(key.clone()),
-        result: CompareResult::Equal,
-        target: CompareTarget::Mod(seen),
+    let target = match store.get_at(&key, store.revision()) {
+        // Every member reads the value to apply this.
+        Some(kv) if random(0..2) == 0 => CompareTarget::Value(kv.value),
+        seen => CompareTarget::Mod(seen.map_or(Revision(0), |kv| kv.mod_revision)),
     };
+    let compare = Compare { range: KeyRange::One(key.clone()), result: CompareResult::Equal, target };
     let txn = |value: &Bytes| {
         let success = [key, "last-swap".into()].map(|key| Op::Put(put_op(key, value, LeaseId(0))));
         Command::Txn(TxnOp { compares: vec![compare], success: success.into(), failure: Vec::new() })
     };
-    write(server, limit, txn).await;
+    write(server, limit, new_value(server), txn).await;
 }
 
 async fn read(server: &Server) {
@@ -155,8 +212,13 @@ async fn read(server: &Server) {
     };
     match server.state.store().range(&range) {
         Ok(result) => world(|world| world.history.check_read(began_at, &result)),
+        Err(mvcc::Error::Storage) if was_damaged(server) => count("read refused a damaged value"),
         Err(error) => fail("response", format_args!("a read returned {error:?}")),
     }
+}
+
+fn was_damaged(server: &Server) -> bool {
+    machine(server.id, |machine| machine.was_damaged)
 }
 
 async fn grant_lease(server: &Server) {
@@ -170,7 +232,8 @@ async fn grant_lease(server: &Server) {
     let grant = LeaseCommand::Grant { id, ttl: ttl.as_secs() as i64 };
     if server.raft.propose(Command::Lease(grant)).await.is_ok() {
         log(format_args!("lease {} granted for {ttl:?}", id.0));
-        write(server, Duration::MAX, |value| Command::Put(put_op(leases::key(id), value, id))).await;
+        let put = |value: &Bytes| Command::Put(put_op(leases::key(id), value, id));
+        write(server, Duration::MAX, new_value(server), put).await;
     }
 }
 
@@ -215,6 +278,10 @@ async fn watch(server: Server) {
                 Message::Compacted { compacted, .. } if compacted > next => {
                     count("watch compacted");
                     break seek(compacted);
+                }
+                Message::Closed(CloseReason::Storage) if was_damaged(&server) => {
+                    count("watch refused a damaged value");
+                    break sleep(POLL_INTERVAL).await;
                 }
                 other => fail("watch", format_args!("a watch at {next:?} received {other:?}")),
             }

@@ -1,29 +1,37 @@
 //! Steps turmoil, and supervises the members' processes between the steps.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use kvorum_core::types::{Revision, Term};
 use kvorum_raft::Role;
 
-use crate::member;
 use crate::network::{self, PathFault};
+use crate::synced::SyncCheck;
 use crate::trace::{self, count, fail, log};
 use crate::world::{Config, Exit, Id, World, machine, millis, random, world};
+use crate::{copies, damage, space};
 
 const HASH_INTERVAL: Duration = millis(2000);
 
+/// The program that each machine runs.
+pub(crate) type Process = fn(Id) -> LocalBoxFuture<'static, turmoil::Result>;
+
 pub(crate) struct Cluster {
+    process: Process,
     sim: turmoil::Sim<'static>,
     config: Config,
-    /// The machines that turmoil knows.
-    registered: BTreeSet<Id>,
+    /// The addresses that turmoil knows.
+    registered: BTreeSet<IpAddr>,
     term: Term,
     hashed_at: Duration,
+    sync_check: SyncCheck,
 }
 
 impl Cluster {
-    pub(crate) fn new(config: Config, seed: u64) -> Self {
+    pub(crate) fn new(config: Config, seed: u64, process: Process) -> Self {
         let sim = turmoil::Builder::new()
             .rng_seed(seed)
             .enable_random_order()
@@ -34,7 +42,8 @@ impl Cluster {
             // turmoil does not wake a blocked writer when its connection is reset.
             .tcp_capacity(1 << 16)
             .build();
-        Self { sim, config, registered: BTreeSet::new(), term: Term(0), hashed_at: Duration::ZERO }
+        let (registered, sync_check) = Default::default();
+        Self { process, sim, config, registered, term: Term(0), hashed_at: Duration::ZERO, sync_check }
     }
 
     pub(crate) fn run_for(&mut self, time: Duration) {
@@ -81,6 +90,8 @@ impl Cluster {
             has_leader |= status.is_leader();
             running += u64::from(!machine.is_paused);
         }
+        space::observe(world);
+        self.sync_check.observe(world);
         world.history.expire_unsent();
         world.leases.tick(&self.config, has_leader, running > self.config.size / 2);
         world.network.time_out_connections(3 * self.config.link_unit());
@@ -90,8 +101,9 @@ impl Cluster {
     pub(crate) fn compare_hashes(&mut self) {
         self.hashed_at = trace::now();
         for id in world(|world| world.members()) {
+            // A hash reads every value, so it would find the damage before the scrub or a request can.
             let Some(state) =
-                machine(id, |machine| machine.serving.as_ref().map(|serving| serving.state.clone()))
+                machine(id, |machine| machine.state().cloned()).filter(|_| !damage::is_latent(id))
             else {
                 continue;
             };
@@ -99,7 +111,9 @@ impl Cluster {
                 Ok((kv, _)) => {
                     let hash = state.hash_leases_and_auth(kv.hash);
                     world(|world| world.history.check_hash(id, state.applied().0, hash));
+                    damage::note_values_intact(id);
                 }
+                Err(_) if machine(id, |machine| machine.damage.is_some()) => {}
                 Err(error) => fail("hash", format_args!("m{id} cannot hash its store: {error:?}")),
             }
         }
@@ -127,15 +141,17 @@ impl Cluster {
 
     fn start(&mut self, id: Id) {
         log(format_args!("m{id} starts"));
-        machine(id, |machine| machine.is_running = true);
+        machine(id, |machine| (machine.is_running, machine.subnet) = (true, machine.next_subnet));
         world(|world| {
             world.network.powered_off.remove(&id);
             world.wake_tasks();
         });
-        if self.registered.insert(id) {
-            self.sim.host(network::ip(id), move || member::run(id));
+        let ip = network::current_ip(id);
+        if self.registered.insert(ip) {
+            let process = self.process;
+            self.sim.host(ip, move || process(id));
         } else {
-            self.sim.bounce(network::ip(id));
+            self.sim.bounce(ip);
         }
     }
 
@@ -150,7 +166,7 @@ impl Cluster {
         });
         world(|world| world.history.release_unsent(id));
         if was_running {
-            self.sim.crash(network::ip(id));
+            self.sim.crash(network::current_ip(id));
             drop(serving);
         }
     }
@@ -168,15 +184,12 @@ impl Cluster {
 
     /// Sets the latency between two members, or restores the usual one.
     pub(crate) fn set_latency(&mut self, a: Id, b: Id, latency: Option<Duration>) {
+        let (a, b) = (network::current_ip(a), network::current_ip(b));
         if !self.registered.contains(&a) || !self.registered.contains(&b) {
             return;
         }
-        self.sim.set_link_latency(network::ip(a), network::ip(b), latency.unwrap_or(self.config.tick));
-        self.sim.set_link_max_message_latency(
-            network::ip(a),
-            network::ip(b),
-            latency.unwrap_or(self.config.latency_max),
-        );
+        self.sim.set_link_latency(a, b, latency.unwrap_or(self.config.tick));
+        self.sim.set_link_max_message_latency(a, b, latency.unwrap_or(self.config.latency_max));
     }
 
     /// Ends all faults, except those of the members in `minority` and of the paths to and from them.
@@ -201,6 +214,7 @@ impl Cluster {
                 (machine.is_held_down, machine.is_paused, machine.drift) = (false, false, 0.0);
             });
         }
+        world(space::stop_growth);
         world(World::wake_tasks);
     }
 }
@@ -209,17 +223,26 @@ fn check_exit(id: Id, exit: Exit) {
     match exit {
         Exit::Stopped => count("graceful shutdown"),
         Exit::Removed => world(|world| {
-            let is_leaving = world.admin.replacement.is_some_and(|replacement| replacement.old == id);
-            let machine = world.machines.get_mut(&id).expect("the machine exists");
-            if !std::mem::replace(&mut machine.is_removed, true) && !is_leaving {
+            let member = copies::member_on(id);
+            let is_leaving = world.admin.replacement.is_some_and(|replacement| replacement.old == member);
+            if !world.machines[&member].is_removed && !is_leaving {
                 fail("exit", format_args!("m{id} exited as removed, but is still a member"));
             }
+            world.machines.entry(id).and_modify(|machine| machine.is_removed = true);
         }),
-        Exit::Failed(reason) if machine(id, |machine| machine.disk.may_have_failed) => {
+        Exit::Copied => copies::mark(id),
+        Exit::Unstarted(reason) if damage::excuse_failed_start(id) || space::excuses_failed_start(id) => {
+            log(format_args!("m{id} cannot start: {reason}"));
+        }
+        Exit::Failed(reason) | Exit::Unstarted(reason)
+            if machine(id, |machine| machine.disk.may_have_failed) =>
+        {
             log(format_args!("m{id} failed: {reason}"));
             count("exit after a disk error");
         }
-        Exit::Failed(reason) => fail("exit", format_args!("m{id} failed on a healthy disk: {reason}")),
+        Exit::Failed(reason) | Exit::Unstarted(reason) => {
+            fail("exit", format_args!("m{id} failed on a healthy disk: {reason}"))
+        }
     }
     log(format_args!("m{id} exited"));
 }

@@ -11,8 +11,12 @@ use kvorum_storage::fs_forgetful::Forgetful;
 use rand::Rng;
 use tokio::time::sleep;
 
+use crate::space::Filler;
 use crate::trace::count;
 use crate::world::{Id, machine, millis, random};
+
+pub(crate) const WAL_DIRECTORY: &str = "/wal";
+pub(crate) const SNAP_DIRECTORY: &str = "/snap";
 
 #[derive(Default)]
 pub(crate) struct Disk {
@@ -23,13 +27,25 @@ pub(crate) struct Disk {
     pub is_faulty: bool,
     /// The running process may have seen an error, so it may exit.
     pub may_have_failed: bool,
+    /// Another program fills the volume.
+    pub filler: Option<Filler>,
+    /// The running process may have seen a filled volume.
+    pub may_have_been_full: bool,
     is_mounted: Arc<AtomicBool>,
 }
 
 impl Disk {
+    pub(crate) fn new(fs: Forgetful) -> Self {
+        Self { fs, ..Self::default() }
+    }
+
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.delay.is_zero() && !self.is_faulty && self.filler.is_none()
+    }
+
     /// Returns the file system for a new process.
     pub(crate) fn mount(&mut self) -> Arc<dyn Fs> {
-        self.may_have_failed = self.is_faulty;
+        (self.may_have_failed, self.may_have_been_full) = (self.is_faulty, self.filler.is_some());
         self.is_mounted = Arc::new(AtomicBool::new(true));
         Arc::new(Mounted { inner: self.fs.clone(), is_mounted: Arc::clone(&self.is_mounted) })
     }
@@ -46,7 +62,8 @@ impl Disk {
 
     pub(crate) fn heal(&mut self) {
         self.fs.clear_faults();
-        (self.delay, self.is_faulty) = (Duration::ZERO, false);
+        self.fs.unfill();
+        (self.delay, self.is_faulty, self.filler) = (Duration::ZERO, false, None);
     }
 
     /// Keeps a random part of what was not synced.
@@ -57,7 +74,7 @@ impl Disk {
         if rng.random() {
             self.fs.persist_some_names(rng);
         }
-        *self = Self { fs: self.fs.crash(rng), ..Self::default() };
+        *self = Self { filler: self.filler, ..Self::new(self.fs.crash(rng)) };
     }
 }
 

@@ -1,4 +1,5 @@
-//! The faults that a seed can inject. Each lasts until [`Cluster::heal_except`] ends it.
+//! The faults that a seed can inject. Most last until [`Cluster::heal_except`] ends them. Damage, copies and moves
+//! are left to the members.
 
 use std::time::Duration;
 
@@ -7,12 +8,16 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use crate::admin::{Replacement, Step};
 use crate::cluster::Cluster;
+use crate::damage::Place;
 use crate::leases::DRIFT_MAX;
 use crate::network::{ConnectionState, PathFault};
+use crate::space::SMALL_DISK_BYTES;
 use crate::trace::{self, count, log};
-use crate::world::{Id, Machine, World, config, machine, millis, world};
+use crate::world::{Id, World, config, machine, millis, world};
+use crate::{admin, copies, damage, space};
+
+const SELF_REPAIR_LEVEL: FeatureLevel = FeatureLevel(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -45,10 +50,24 @@ pub(crate) enum Fault {
     Transfer,
     /// A rolling restart that allows the latest feature level.
     Upgrade,
+    Damage(Place),
+    /// Each member has another damaged value.
+    ScatteredDamage,
+    /// Another program fills the volume.
+    FilledDisk,
+    /// Clients write until the members' own data fills their volumes.
+    DataGrowth,
+    /// A copy of the disk starts at another address.
+    Copy,
+    CopyOfAll,
+    /// A copy starts while its twin is down, and the twin returns.
+    StandIn,
+    /// The member restarts at another address.
+    Move,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const BASIC: [Self; 23] = [
         Self::Partition,
         Self::OneWayPartition,
         Self::LinkCut,
@@ -74,23 +93,51 @@ impl Fault {
         Self::Upgrade,
     ];
 
+    /// The faults that members handle from [`SELF_REPAIR_LEVEL`] on.
+    pub(crate) const SELF_REPAIR: [Self; 13] = [
+        Self::Damage(Place::Value),
+        Self::Damage(Place::BlockHead),
+        Self::Damage(Place::Checkpoint),
+        Self::Damage(Place::SegmentEnd),
+        Self::Damage(Place::WholeSegment),
+        Self::Damage(Place::OldWalFile),
+        Self::ScatteredDamage,
+        Self::FilledDisk,
+        Self::DataGrowth,
+        Self::Copy,
+        Self::CopyOfAll,
+        Self::StandIn,
+        Self::Move,
+    ];
+
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        Self::BASIC.into_iter().chain(Self::SELF_REPAIR)
+    }
+
     pub(crate) fn event_name(self) -> String {
         format!("fault {self:?}")
     }
 
     /// Returns a fault that can take effect in place of this one.
     fn applicable(self, world: &World) -> Self {
-        let members = world.members();
-        let all = |test: fn(&Machine) -> bool| members.iter().all(|id| test(&world.machines[id]));
-        let is_upgraded = all(|machine| machine.allowed_level == FeatureLevel::LATEST);
+        let is_upgraded = world.all_members(|machine| machine.allowed_level == FeatureLevel::LATEST);
+        let is_at = |level| world.all_members(|machine| machine.stored_level >= level);
+        let has_applied = |level| {
+            world.all_members(|machine| machine.state().is_none_or(|state| state.feature_level() >= level))
+        };
+        let repairs_itself = is_at(SELF_REPAIR_LEVEL) && has_applied(SELF_REPAIR_LEVEL);
+        let substitute = if is_upgraded { Self::Reset } else { Self::Upgrade };
         match self {
             // Below level 2, forward and snapshot connections have no pings.
-            Self::ByteLoss | Self::Blackhole if !all(|machine| machine.stored_level >= FeatureLevel(2)) => {
-                if is_upgraded {
-                    Self::Reset
-                } else {
-                    Self::Upgrade
-                }
+            Self::ByteLoss | Self::Blackhole if !is_at(FeatureLevel(2)) => substitute,
+            // Below that level, an alarm waits for a person.
+            Self::FullDisk if world.config.disk_bytes.is_some() && !repairs_itself => substitute,
+            fault if Self::SELF_REPAIR.contains(&fault) && !repairs_itself => substitute,
+            Self::DataGrowth if world.config.disk_bytes != Some(SMALL_DISK_BYTES) => Self::FilledDisk,
+            Self::StandIn if world.config.is_strict => Self::Copy,
+            // Only the scrub reads an old WAL file before the next start.
+            Self::Damage(Place::OldWalFile) if world.config.scrub_bytes_per_second == 0 => {
+                Self::Damage(Place::Value)
             }
             Self::Upgrade if is_upgraded => Self::Replace.applicable(world),
             Self::Replace if world.admin.replacement.is_some() => Self::Kill,
@@ -101,10 +148,24 @@ impl Fault {
 
 /// Injects a fault, and returns the members that it targets.
 pub(crate) fn inject(cluster: &mut Cluster, fault: Fault, rng: &mut StdRng) -> Vec<Id> {
+    let targets = choose_targets(&world(|world| world.members()), rng);
+    inject_on(cluster, fault, targets, rng)
+}
+
+/// Like [`inject`], with given targets. Some faults change them.
+pub(crate) fn inject_on(
+    cluster: &mut Cluster,
+    fault: Fault,
+    mut targets: Vec<Id>,
+    rng: &mut StdRng,
+) -> Vec<Id> {
     let (fault, members) = world(|world| (fault.applicable(world), world.members()));
-    let mut targets = choose_targets(&members, rng);
     match fault {
-        Fault::PowerCutOfAll | Fault::Upgrade => targets = members.clone(),
+        Fault::PowerCutOfAll
+        | Fault::Upgrade
+        | Fault::ScatteredDamage
+        | Fault::DataGrowth
+        | Fault::CopyOfAll => targets = members.clone(),
         Fault::QuorumLoss => {
             let leader = world(|world| world.leader());
             targets = members.iter().copied().filter(|id| Some(*id) != leader).collect();
@@ -115,13 +176,16 @@ pub(crate) fn inject(cluster: &mut Cluster, fault: Fault, rng: &mut StdRng) -> V
         | Fault::OutboundBlocked
         | Fault::Replace
         | Fault::Transfer
-        | Fault::ClockDrift => targets.truncate(1),
+        | Fault::ClockDrift
+        | Fault::Copy
+        | Fault::StandIn
+        | Fault::Move => targets.truncate(1),
         _ => {}
     }
     log(format_args!("FAULT {fault:?} on {targets:?}"));
-    count(&fault.event_name());
     let others: Vec<Id> = members.iter().copied().filter(|id| !targets.contains(id)).collect();
     let election = config().timing.election;
+    let mut has_effect = true;
     match fault {
         Fault::Partition => break_both_ways(&targets, &others, PathFault::Cut),
         Fault::OneWayPartition if rng.random() => break_paths(&targets, &others, PathFault::Cut),
@@ -140,11 +204,7 @@ pub(crate) fn inject(cluster: &mut Cluster, fault: Fault, rng: &mut StdRng) -> V
             break_paths(&targets, &members, PathFault::Delayed);
             paths(&targets, &members).for_each(|(a, b)| cluster.set_latency(a, b, Some(latency)));
         }
-        Fault::Replace => world(|world| {
-            let new = world.machines.len() as Id + 1;
-            world.admin.replacement =
-                Some(Replacement { old: targets[0], new, as_learner: rng.random(), step: Step::Add });
-        }),
+        Fault::Replace => world(|world| admin::begin_replacement(world, targets[0], rng.random(), false)),
         Fault::Transfer => world(|world| {
             let is_leader = world.leader() == Some(targets[0]);
             world.admin.transfer_to = if is_leader { others.choose(rng).copied() } else { Some(targets[0]) };
@@ -164,7 +224,17 @@ pub(crate) fn inject(cluster: &mut Cluster, fault: Fault, rng: &mut StdRng) -> V
                 cluster.run_for(rng.random_range(Duration::ZERO..election));
             }
         }
+        Fault::Damage(place) => has_effect = damage::inject(cluster, place, &targets, rng),
+        Fault::ScatteredDamage => has_effect = damage::scatter(rng),
+        Fault::FilledDisk => targets.iter().for_each(|id| space::fill(*id, rng)),
+        Fault::DataGrowth => has_effect = space::grow(cluster, rng),
+        Fault::Copy | Fault::CopyOfAll => has_effect = copies::copy(cluster, &targets, rng),
+        Fault::StandIn => has_effect = copies::stand_in(cluster, targets[0], rng),
+        Fault::Move => has_effect = copies::relocate(cluster, targets[0], rng),
         _ => targets.iter().for_each(|id| inject_on_machine(cluster, fault, *id, rng)),
+    }
+    if has_effect {
+        count(&fault.event_name());
     }
     world(World::wake_tasks);
     targets
@@ -189,6 +259,9 @@ fn inject_on_machine(cluster: &mut Cluster, fault: Fault, id: Id, rng: &mut StdR
         cluster.kill(id);
     }
     world(|world| world.leases.has_drift |= fault == Fault::ClockDrift);
+    if fault == Fault::FullDisk {
+        space::note_lack(id);
+    }
     machine(id, |machine| match fault {
         Fault::SlowDisk => machine.disk.delay = rng.random_range(election / 50..election * 2 / 5),
         Fault::HungDisk => machine.disk.delay = Duration::MAX,

@@ -66,13 +66,23 @@ impl History {
     }
 
     /// Returns a unique value for a write through `member`.
-    pub(crate) fn begin_write(&mut self, member: Id, padding: usize) -> Bytes {
+    pub(crate) fn begin_write(&mut self, member: Id, padding: &[u8]) -> Bytes {
         self.writes += 1;
-        // The padding is compressible, and so similar in all values that segments store deltas.
-        let digits = (0_u64..).flat_map(|n| (n * n * n).to_string().into_bytes()).map(char::from);
-        let value = format!("<w{:05}>{}", self.writes, digits.take(padding).collect::<String>());
-        self.unsent.insert(tag(value.as_bytes()), Unsent { member, deadline: None });
+        let value = [format!("<w{:05}>", self.writes).as_bytes(), padding].concat();
+        self.unsent.insert(tag(&value), Unsent { member, deadline: None });
         value.into()
+    }
+
+    /// Makes `check` fail if the write is ever applied.
+    pub(crate) fn forbid_write(&mut self, value: &[u8], check: &'static str) {
+        self.unsent.remove(&tag(value));
+        self.forbidden.entry(tag(value)).or_insert(check);
+    }
+
+    /// Returns the length of the applied value that `bytes` begin with, judging by its tag.
+    pub(crate) fn value_len(&self, bytes: &[u8]) -> Option<usize> {
+        let (events, _) = self.at(*self.applied_at.get(&tag(bytes))?)?;
+        events.first().map(|event| event.kv.value.len())
     }
 
     /// Records that the client has given up. The member may still be sending the write for `grace`.
@@ -95,8 +105,7 @@ impl History {
                 format_args!("{} was rejected, but applied at revision {}", tag(value), revision.0),
             );
         }
-        self.unsent.remove(&tag(value));
-        self.forbidden.insert(tag(value), "exactly-once");
+        self.forbid_write(value, "exactly-once");
     }
 
     pub(crate) fn acknowledge_write(&mut self, value: &[u8], revision: Revision) {
@@ -160,7 +169,7 @@ impl History {
                 fail(
                     check,
                     format_args!(
-                        "{tag} was rejected or cancelled unsent, but applied at revision {}",
+                        "{tag} was rejected, cancelled unsent or sent to a copy, but applied at revision {}",
                         revision.0
                     ),
                 );
@@ -191,6 +200,14 @@ impl History {
             );
         }
         count("read checked");
+    }
+
+    /// Checks the previous values that the write at `revision` has returned.
+    pub(crate) fn check_previous(&self, revision: Revision, previous: &[KeyValue]) {
+        let keys = self.at(Revision(revision.0 - 1)).map(|(_, keys)| keys);
+        if previous.iter().any(|kv| keys.and_then(|keys| keys.get(&kv.key)) != Some(kv)) {
+            fail("response", format_args!("the write at {revision:?} returned a wrong previous value"));
+        }
     }
 
     /// Checks that a watch of all keys has delivered whole revisions from `next` on. Returns the following revision.

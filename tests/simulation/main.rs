@@ -12,6 +12,8 @@
 mod admin;
 mod clients;
 mod cluster;
+mod copies;
+mod damage;
 mod disk;
 mod faults;
 mod history;
@@ -20,6 +22,9 @@ mod member;
 mod network;
 mod scenario;
 mod seeds;
+mod single_fault;
+mod space;
+mod synced;
 mod trace;
 mod world;
 
@@ -202,7 +207,7 @@ fn run_fixed_seeds() -> Result<(), String> {
         }
     }
     totals.print();
-    let required = seeds::REQUIRED.iter().map(ToString::to_string).chain(Fault::ALL.map(Fault::event_name));
+    let required = seeds::REQUIRED.iter().map(ToString::to_string).chain(Fault::all().map(Fault::event_name));
     let missing: Vec<_> = required.filter(|name| !totals.counts.contains_key(name)).collect();
     if !missing.is_empty() {
         return Err(format!(

@@ -13,10 +13,11 @@ use kvorum_core::clock::WallClock;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
-use kvorum_raft::{FeatureLevels, Handle, Names, OnApplied, PeerStream, Simulator, Start};
+use kvorum_raft::{FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start};
 use kvorum_state::apply::{Applier, State};
 use kvorum_state::watch::Hub;
 use kvorum_storage::Checkpoints;
+use kvorum_storage::fs::Fs;
 use kvorum_storage::wal::{self, Batcher, Wal};
 use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::Notify;
@@ -24,10 +25,11 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, advance, sleep, timeout};
 use turmoil::net::TcpListener;
 
+use crate::disk::{SNAP_DIRECTORY, WAL_DIRECTORY};
 use crate::network::{self, PORT, Stream};
 use crate::trace::{self, count};
 use crate::world::{Exit, Id, Serving, config, machine, millis, pausable, random, world};
-use crate::{admin, clients, disk};
+use crate::{admin, clients, copies, disk};
 
 /// How often a process checks for instructions from the simulator.
 pub(crate) const POLL_INTERVAL: Duration = millis(100);
@@ -42,7 +44,7 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn record(id: Id, is_learner: bool) -> Member {
-    let peer_urls = vec![format!("http://{}:{PORT}", network::ip(id))];
+    let peer_urls = network::peer_urls(network::ip(id));
     Member { id: MemberId(id), name: format!("m{id}"), peer_urls, client_urls: Vec::new(), is_learner }
 }
 
@@ -55,14 +57,28 @@ pub(crate) async fn run(id: Id) -> turmoil::Result {
             spawn_local(accept(listener, server.clone()));
             pausable(id, serve(server)).await
         }
-        Err(error) => Exit::Failed(format!("cannot start: {error}")),
+        Err(error) => Exit::Unstarted(error.to_string()),
     };
     machine(id, |machine| machine.exit = Some(exit));
     std::future::pending().await
 }
 
 async fn start(id: Id) -> Result<Server, Box<dyn Error>> {
-    let (config, fs) = (config(), machine(id, |machine| machine.disk.mount()));
+    let (size, fs) = (config().size, machine(id, |machine| machine.disk.mount()));
+    let options = options(id, fs, Path::new(WAL_DIRECTORY), Path::new(SNAP_DIRECTORY))?;
+    let state = options.applier.state();
+    let hub = Hub::new(state.store().clone());
+    let options = Start { on_applied: on_applied(id, hub.clone()), ..options };
+    let raft = kvorum_raft::start_simulated(options, Arc::new(SimulatedHost(id))).await?;
+    if id <= size {
+        raft.found((1..=size).map(|id| record(id, false)).collect()).await?;
+    }
+    Ok(Server { id, raft, state, hub })
+}
+
+/// Opens the WAL and starts its writer. The options have no observer of applied entries.
+pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Result<Start, Box<dyn Error>> {
+    let config = config();
     let options = wal::Options {
         segment_bytes: config.segment_bytes,
         tail_bytes: config.cached_bytes,
@@ -71,19 +87,16 @@ async fn start(id: Id) -> Result<Server, Box<dyn Error>> {
     let pushed = Arc::new(Notify::new());
     let notify = Arc::clone(&pushed);
     let (wal, recovered, batcher) =
-        Wal::open_without_thread(Arc::clone(&fs), Path::new("/wal"), options, move || notify.notify_one())?;
+        Wal::open_without_thread(Arc::clone(&fs), wal, options, move || notify.notify_one())?;
     spawn_local(pausable(id, write_wal(id, batcher, pushed)));
-    let applier = Applier::new();
-    let state = applier.state();
-    let hub = Hub::new(state.store().clone());
-    let options = Start {
-        me: MemberId(id),
+    Ok(Start {
+        me: MemberId(copies::member_on(id)),
         cluster: ClusterId(1),
         epoch: Epoch::default(),
         wal,
         recovered,
-        checkpoints: Checkpoints::open_on(fs, Path::new("/snap"), 2)?,
-        applier,
+        checkpoints: Checkpoints::open_on(fs, snap, 2)?,
+        applier: Applier::new(),
         timing: config.timing,
         wall_clock: WallClock::by(|| UNIX_EPOCH + trace::now()),
         snapshot_count: config.snapshot_count,
@@ -93,18 +106,13 @@ async fn start(id: Id) -> Result<Server, Box<dyn Error>> {
         managed_membership: false,
         feature_levels: feature_levels(id),
         lineage: Default::default(),
-        resources: None,
-        on_applied: on_applied(id, hub.clone()),
-        peer_urls: record(id, false).peer_urls,
+        resources: config.disk_bytes.map(|_| Resources::default()),
+        on_applied: Box::new(|_, _| {}),
+        peer_urls: network::peer_urls(network::current_ip(id)),
         names: Names::by(|_| async { Err(io::ErrorKind::NotFound.into()) }),
         tls: kvorum_tls::Connector::default(),
         metrics: Metrics::new(false),
-    };
-    let raft = kvorum_raft::start_simulated(options, Arc::new(SimulatedHost(id))).await?;
-    if id <= config.size {
-        raft.found((1..=config.size).map(|id| record(id, false)).collect()).await?;
-    }
-    Ok(Server { id, raft, state, hub })
+    })
 }
 
 fn feature_levels(id: Id) -> FeatureLevels {
@@ -141,8 +149,12 @@ async fn serve(server: Server) -> Exit {
     let serving = Serving { status: raft.subscribe(), state: server.state.clone() };
     machine(id, |machine| machine.serving = Some(serving));
     spawn_local(pausable(id, compact(server.state.clone())));
-    spawn_local(pausable(id, admin::run(server.clone())));
-    clients::spawn(&server);
+    if copies::member_on(id) == id {
+        spawn_local(pausable(id, admin::run(server.clone())));
+        clients::spawn(&server);
+    } else {
+        spawn_local(pausable(id, clients::write_through_copy(server.clone())));
+    }
     let stop = async {
         while !machine(id, |machine| machine.is_stopping) {
             sleep(POLL_INTERVAL).await;
@@ -205,7 +217,7 @@ async fn drift(id: Id) {
     }
 }
 
-struct SimulatedHost(Id);
+pub(crate) struct SimulatedHost(pub Id);
 
 impl Simulator for SimulatedHost {
     fn random(&self) -> u64 {

@@ -20,8 +20,22 @@ use crate::world::{Id, config, machine, millis, world};
 pub(crate) const PORT: u16 = 2380;
 const SYN_RETRY: Duration = millis(1000);
 
+/// Returns a machine's first address.
 pub(crate) fn ip(id: Id) -> IpAddr {
-    Ipv4Addr::new(192, 168, 0, id.try_into().expect("a run has few members")).into()
+    ip_in(0, id)
+}
+
+/// A machine that moves gets the same host number in another subnet.
+pub(crate) fn ip_in(subnet: u8, id: Id) -> IpAddr {
+    Ipv4Addr::new(192, 168, subnet, id.try_into().expect("a run has few members")).into()
+}
+
+pub(crate) fn current_ip(id: Id) -> IpAddr {
+    ip_in(machine(id, |machine| machine.subnet), id)
+}
+
+pub(crate) fn peer_urls(ip: IpAddr) -> Vec<String> {
+    vec![format!("http://{ip}:{PORT}")]
 }
 
 fn id_at(address: SocketAddr) -> Id {
@@ -118,11 +132,15 @@ pub(crate) struct Stream {
 impl Stream {
     pub(crate) async fn connect(own: Id, address: SocketAddr) -> io::Result<Self> {
         let peer = id_at(address);
-        while !world(|world| world.machines.contains_key(&peer) && world.network.can_dial(own, peer)) {
+        // An address that a machine has left drops dials if its number is odd, and otherwise refuses them.
+        let is_vacant = || current_ip(peer) != address.ip();
+        while !world(|world| world.machines.contains_key(&peer) && world.network.can_dial(own, peer))
+            || (is_vacant() && peer % 2 == 1)
+        {
             count("dial dropped");
             sleep(SYN_RETRY).await;
         }
-        if !machine(peer, |machine| machine.is_running) {
+        if is_vacant() || !machine(peer, |machine| machine.is_running) {
             sleep(2 * config().tick).await;
             return Err(io::ErrorKind::ConnectionRefused.into());
         }

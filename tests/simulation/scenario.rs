@@ -1,51 +1,95 @@
-//! One run: rounds of faults that each end with a liveness check, and a final check that all members agree.
+//! One run: a scenario of faults with liveness checks, and a final check that all members agree.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use kvorum_core::feature::FeatureLevel;
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
 use crate::cluster::Cluster;
 use crate::faults::{self, Fault};
 use crate::trace::{self, count, fail, log};
-use crate::world::{Config, Id, Machine, World, config, millis, world};
+use crate::world::{Config, Id, Machine, World, config, millis, pick, world};
+use crate::{copies, damage, member, single_fault, space};
 
 const ROUNDS: usize = 3;
+/// Smaller seeds keep to the basic faults, because `seeds.rs` and the mutations rely on their plans.
+const VARIED_SEEDS: Range<u64> = 10_000..10_000_000_000;
 /// A run that takes this much real time has deadlocked.
 const REAL_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Runs a seed and exits the process.
-pub(crate) fn run(seed: u64) {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scenario {
+    /// Rounds of [`Fault::BASIC`].
+    Basic,
+    /// Rounds of all faults.
+    Mixed,
+    SingleFault,
+}
+
+impl Scenario {
+    fn of(seed: u64) -> Self {
+        match seed % 8 {
+            _ if !VARIED_SEEDS.contains(&seed) => Self::Basic,
+            5 => Self::Basic,
+            0 | 2 | 4 | 6 => Self::Mixed,
+            _ => Self::SingleFault,
+        }
+    }
+}
+
+/// Installs the world of a seed, without machines. Returns its parameters, and the generator for its faults.
+pub(crate) fn prepare(seed: u64) -> (Config, StdRng) {
     // tokio's `select!` and `HashMap` take their seeds from getrandom.
     mad_turmoil::rand::set_rng(rand_next::SeedableRng::seed_from_u64(seed));
     trace::install();
     start_watchdog();
     // The faults have their own generator, so a seed keeps most of them when the members' code changes.
     let mut plan = StdRng::seed_from_u64(seed);
-    let config = Config::choose(&mut plan);
-    log(format_args!("seed {seed}: {config:?}"));
+    let (scenario, config) = (Scenario::of(seed), Config::choose(&mut plan));
+    let config = match scenario {
+        Scenario::Basic => config,
+        Scenario::Mixed => config.with_self_repair(&mut plan),
+        Scenario::SingleFault => {
+            Config { initial_level: FeatureLevel::LATEST, ..config.with_self_repair(&mut plan) }
+        }
+    };
+    log(format_args!("seed {seed}: {scenario:?}, {config:?}"));
     World::install(config, StdRng::from_rng(&mut plan));
-    let machine = || Machine { allowed_level: config.initial_level, ..Machine::default() };
+    (config, plan)
+}
+
+/// Runs a seed and exits the process.
+pub(crate) fn run(seed: u64) {
+    let (scenario, (config, mut plan)) = (Scenario::of(seed), prepare(seed));
+    let machine = || Machine::new(&config, config.initial_level);
     world(|world| world.machines.extend((1..=config.size).map(|id| (id, machine()))));
-    let mut cluster = Cluster::new(config, plan.random());
+    let mut cluster = Cluster::new(config, plan.random(), |id| Box::pin(member::run(id)));
+    match scenario {
+        Scenario::SingleFault => single_fault::run(&mut cluster, &mut plan),
+        Scenario::Basic | Scenario::Mixed => run_rounds(&mut cluster, scenario, &mut plan),
+    }
+    check_convergence(&mut cluster);
+    trace::finish(None)
+}
+
+fn run_rounds(cluster: &mut Cluster, scenario: Scenario, plan: &mut StdRng) {
     for _ in 0..ROUNDS {
-        let targets = inject_faults(&mut cluster, &mut plan);
-        let minority = choose_minority(targets, &mut StdRng::from_rng(&mut plan));
-        check_liveness(&mut cluster, &minority);
+        let targets = inject_faults(cluster, scenario, plan);
+        let minority = choose_minority(targets, &mut StdRng::from_rng(plan));
+        check_liveness(cluster, &minority);
         // The minority's faults may take effect only when a connection times out.
         if plan.random_ratio(1, 3) {
-            cluster.run_for(4 * config.link_unit());
-            check_liveness(&mut cluster, &minority);
+            cluster.run_for(4 * config().link_unit());
+            check_liveness(cluster, &minority);
         }
         if plan.random_ratio(3, 4) {
             log("HEAL all");
             cluster.heal_except(&[]);
         }
     }
-    check_convergence(&mut cluster);
-    trace::finish(None)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a deadlock gives no event to wait for")]
@@ -57,7 +101,7 @@ fn start_watchdog() {
 }
 
 /// Returns the targets of the faults, the latest first.
-fn inject_faults(cluster: &mut Cluster, plan: &mut StdRng) -> Vec<Id> {
+fn inject_faults(cluster: &mut Cluster, scenario: Scenario, plan: &mut StdRng) -> Vec<Id> {
     let election = config().timing.election;
     cluster.run_for(plan.random_range(election / 2..3 * election));
     let mut targets = Vec::new();
@@ -66,7 +110,8 @@ fn inject_faults(cluster: &mut Cluster, plan: &mut StdRng) -> Vec<Id> {
             log("HEAL all");
             cluster.heal_except(&[]);
         }
-        let fault = *Fault::ALL.choose(plan).expect("faults exist");
+        let is_basic = scenario == Scenario::Basic || plan.random();
+        let fault = pick(plan, if is_basic { &Fault::BASIC } else { &Fault::SELF_REPAIR });
         targets.splice(0..0, faults::inject(cluster, fault, &mut StdRng::from_rng(plan)));
         let pause_max = if plan.random() { millis(100) } else { 2 * election };
         cluster.run_for(plan.random_range(Duration::ZERO..pause_max));
@@ -79,27 +124,33 @@ fn inject_faults(cluster: &mut Cluster, plan: &mut StdRng) -> Vec<Id> {
 }
 
 /// Chooses the members whose faults continue. The others are a majority before and after any replacement.
+///
+/// Healing does not end damage, a move or an alarm. Their members need help from the others, so they count as faulty.
 fn choose_minority(mut targets: Vec<Id>, rng: &mut StdRng) -> Vec<Id> {
     if rng.random() {
         targets.shuffle(rng);
     }
-    let most = if rng.random_ratio(1, 5) { 0 } else { (config().size as usize - 1) / 2 };
+    let most = if rng.random_ratio(1, 5) { 0 } else { config().minority() };
+    let impaired = world(|world| impaired_members(world));
     let mut minority = Vec::new();
     for id in targets {
-        if minority.len() < most && !minority.contains(&id) {
+        let others = impaired.iter().filter(|other| **other != id && !minority.contains(*other)).count();
+        if minority.len() + others < most && !minority.contains(&id) {
             minority.push(id);
         }
     }
     minority
 }
 
-/// Returns the time to restart, to notice dead connections and to catch up, plus ten election timeouts.
-fn recovery_limit() -> Duration {
-    5 * config().link_unit() + 10 * config().timing.election
+fn impaired_members(world: &World) -> Vec<Id> {
+    let is_impaired = |id: &Id| {
+        world.machines[id].damage.is_some() || copies::is_moving(world, *id) || space::is_exhausted(world)
+    };
+    world.members().into_iter().filter(is_impaired).collect()
 }
 
 /// Heals the majority, and requires a write through each of its members.
-fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
+pub(crate) fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
     log(format_args!("HEAL all except {minority:?}"));
     cluster.heal_except(minority);
     let healed_at = trace::now();
@@ -109,7 +160,7 @@ fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
         world.probing =
             world.members().into_iter().filter(|id| !minority.contains(id) && Some(*id) != leaving).collect();
     });
-    if cluster.run_until(recovery_limit(), |world| world.probing.is_empty()) {
+    if cluster.run_until(config().recovery_limit(), |world| world.probing.is_empty()) {
         log(format_args!("writes resumed after {:?}", trace::now() - healed_at));
         count(if minority.is_empty() {
             "writes resumed after healing all"
@@ -133,8 +184,13 @@ fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
         let may_hand_over = members.iter().all(is_at_level_2) && members.iter().any(reaches_all);
         !may_hand_over && stuck.len() <= members.len() / 2 && world.leader().is_some_and(is_cut_from)
     });
-    if !is_excused || !cluster.run_until(recovery_limit(), |world| world.history.revision() > revision) {
-        fail("liveness", format_args!("no write through {stuck:?} succeeded within {:?}", recovery_limit()));
+    if !is_excused
+        || !cluster.run_until(config().recovery_limit(), |world| world.history.revision() > revision)
+    {
+        fail(
+            "liveness",
+            format_args!("no write through {stuck:?} succeeded within {:?}", config().recovery_limit()),
+        );
     }
     count("member cut off from a leader that keeps its quorum");
 }
@@ -142,22 +198,29 @@ fn check_liveness(cluster: &mut Cluster, minority: &[Id]) {
 /// Heals all members, and requires the whole history in each store and each watch.
 fn check_convergence(cluster: &mut Cluster) {
     cluster.heal_except(&[]);
-    if !cluster.run_until(2 * recovery_limit(), |world| world.admin.replacement.is_none()) {
-        fail("liveness", format_args!("{:?} did not finish", world(|world| world.admin.replacement)));
+    if !cluster.run_until(2 * config().recovery_limit(), |world| world.admin.is_idle()) {
+        fail(
+            "liveness",
+            format_args!("{:?} did not finish", world(|world| (world.admin.replacement, world.admin.update))),
+        );
     }
+    damage::check_repair(cluster);
     check_liveness(cluster, &[]);
     world(|world| world.is_quiet = true);
-    if !cluster.run_until(recovery_limit(), has_converged) {
+    if !cluster.run_until(config().recovery_limit(), has_converged) {
         fail("convergence", "the members' stores and watches did not reach the end of the history");
     }
     cluster.compare_hashes();
+    damage::check_files();
+    space::check_no_alarm();
+    copies::check_all_stopped(cluster);
 }
 
 fn has_converged(world: &World) -> bool {
     let revision = world.history.revision();
     let applied = |id: &Id| {
         let machine = &world.machines[id];
-        let state = &machine.serving.as_ref()?.state;
+        let state = machine.state()?;
         (state.store().revision() == revision && machine.watch_from > revision).then(|| state.applied().0)
     };
     let indexes: Vec<_> = world.members().iter().map(applied).collect();

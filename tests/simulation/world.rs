@@ -19,11 +19,15 @@ use rand::seq::IndexedRandom;
 use tokio::sync::watch;
 
 use crate::admin::Admin;
+use crate::copies::Copied;
+use crate::damage::Damage;
 use crate::disk::Disk;
 use crate::history::History;
 use crate::leases::Leases;
 use crate::network::Network;
+use crate::space::{SMALL_DISK_BYTES, Space};
 
+/// Identifies a machine. It is also the ID of the member on it, unless the machine runs a copy.
 pub(crate) type Id = u64;
 
 pub(crate) const fn millis(count: u64) -> Duration {
@@ -46,13 +50,18 @@ pub(crate) struct Config {
     pub initial_level: FeatureLevel,
     /// A client's longest pause between requests.
     pub think_millis: u64,
+    /// Without a size, members do not check their free space.
+    pub disk_bytes: Option<u64>,
+    pub scrub_bytes_per_second: u64,
+    pub is_strict: bool,
+}
+
+pub(crate) fn pick<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
+    *values.choose(rng).expect("not empty")
 }
 
 impl Config {
     pub(crate) fn choose(rng: &mut StdRng) -> Self {
-        fn pick<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
-            *values.choose(rng).expect("not empty")
-        }
         let election = millis(pick(rng, &[500, 1000, 1000, 1500]));
         let tick = millis(pick(rng, &[4, 10, 10]));
         Self {
@@ -67,7 +76,30 @@ impl Config {
             cached_bytes: pick(rng, &[0, 2 << 10, 1 << 20]),
             initial_level: FeatureLevel(pick(rng, &[0, 1, u32::MAX, u32::MAX])).min(FeatureLevel::LATEST),
             think_millis: pick(rng, &[400, 800, 1600]),
+            disk_bytes: None,
+            scrub_bytes_per_second: 0,
+            is_strict: false,
         }
+    }
+
+    /// Adds the parameters that matter for damage, full disks and copies.
+    pub(crate) fn with_self_repair(self, rng: &mut StdRng) -> Self {
+        Self {
+            disk_bytes: Some(pick(rng, &[SMALL_DISK_BYTES, SMALL_DISK_BYTES, 1 << 30])),
+            scrub_bytes_per_second: pick(rng, &[0, 64 << 10, 2 << 20, 2 << 20]),
+            is_strict: rng.random(),
+            ..self
+        }
+    }
+
+    /// Returns the number of members that may fail.
+    pub(crate) fn minority(&self) -> usize {
+        (self.size as usize - 1) / 2
+    }
+
+    /// Returns the time to restart, to notice dead connections and to catch up, plus ten election timeouts.
+    pub(crate) fn recovery_limit(&self) -> Duration {
+        5 * self.link_unit() + 10 * self.timing.election
     }
 
     /// The unit of the members' connection timeouts.
@@ -86,6 +118,11 @@ pub(crate) struct Serving {
 pub(crate) enum Exit {
     Stopped,
     Removed,
+    /// It has found its twin.
+    #[expect(dead_code, reason = "Raft does not report a twin yet")]
+    Copied,
+    /// It could not open its data.
+    Unstarted(String),
     Failed(String),
 }
 
@@ -110,9 +147,37 @@ pub(crate) struct Machine {
     pub drift: f64,
     /// The revision that its watch client expects next.
     pub watch_from: Revision,
+    /// The subnet of its address, and the one from its next start on.
+    pub subnet: u8,
+    pub next_subnet: u8,
+    pub copied: Option<Copied>,
+    /// Damage that has not been seen repaired.
+    pub damage: Option<Damage>,
+    /// Its reads may fail.
+    pub was_damaged: bool,
 }
 
 impl Machine {
+    pub(crate) fn new(config: &Config, allowed_level: FeatureLevel) -> Self {
+        let machine = Self { allowed_level, ..Self::default() };
+        config.disk_bytes.inspect(|bytes| machine.disk.fs.hold(*bytes));
+        machine
+    }
+
+    pub(crate) fn state(&self) -> Option<&State> {
+        self.serving.as_ref().map(|serving| &serving.state)
+    }
+
+    /// Returns whether it serves, and no fault of its process or disk is active or about to strike.
+    pub(crate) fn is_healthy(&self) -> bool {
+        let is_ending = self.is_stopping || self.exit.is_some() || self.disk.may_have_failed;
+        self.serving.is_some()
+            && !is_ending
+            && !self.is_paused
+            && self.disk.is_healthy()
+            && self.damage.is_none()
+    }
+
     pub(crate) fn status(&self) -> Option<Status> {
         self.serving.as_ref().map(|serving| *serving.status.borrow())
     }
@@ -126,12 +191,15 @@ pub(crate) struct World {
     pub history: History,
     pub leases: Leases,
     pub admin: Admin,
+    pub space: Space,
     /// The members that have yet to acknowledge a write in this liveness check.
     pub probing: BTreeSet<Id>,
     /// Counts the liveness checks.
     pub probe_round: u64,
     /// Clients start no more requests.
     pub is_quiet: bool,
+    /// The run waits for the repair of all damage.
+    pub awaits_repair: bool,
     paused_tasks: Vec<Waker>,
 }
 
@@ -165,21 +233,35 @@ impl World {
             history: History::default(),
             leases: Leases::default(),
             admin: Admin::default(),
+            space: Space::default(),
             probing: BTreeSet::new(),
             probe_round: 0,
             is_quiet: false,
+            awaits_repair: false,
             paused_tasks: Vec::new(),
         }));
     }
 
     /// Returns the members that are not known to be removed.
     pub(crate) fn members(&self) -> Vec<Id> {
-        self.machines.iter().filter(|(_, machine)| !machine.is_removed).map(|(id, _)| *id).collect()
+        self.originals().filter(|(_, machine)| !machine.is_removed).map(|(id, _)| id).collect()
+    }
+
+    /// Returns the machines that run no copy, including those of removed members.
+    pub(crate) fn originals(&self) -> impl Iterator<Item = (Id, &Machine)> {
+        self.machines
+            .iter()
+            .filter(|(_, machine)| machine.copied.is_none())
+            .map(|(id, machine)| (*id, machine))
+    }
+
+    pub(crate) fn all_members(&self, test: impl Fn(&Machine) -> bool) -> bool {
+        self.members().iter().all(|id| test(&self.machines[id]))
     }
 
     /// Returns the member that claims to lead the highest term.
     pub(crate) fn leader(&self) -> Option<Id> {
-        let leaders = self.machines.values().filter_map(Machine::status).filter(Status::is_leader);
+        let leaders = self.originals().filter_map(|(_, machine)| machine.status()).filter(Status::is_leader);
         leaders.max_by_key(|status| status.term).map(|status| status.me.0)
     }
 
