@@ -185,6 +185,11 @@ async fn write_wal(id: Id, mut batcher: Batcher, pushed: Arc<Notify>) {
                 _ = timeout(POLL_INTERVAL, pushed.notified()).await;
                 false
             }
+            // The volume is full, and new jobs must not postpone the retry.
+            Some(wait) if wait >= POLL_INTERVAL => {
+                sleep(wait).await;
+                true
+            }
             Some(wait) => wait.is_zero() || timeout(wait, pushed.notified()).await.is_err(),
         };
         if is_due {
