@@ -52,12 +52,17 @@ pub use self::node::levels::FeatureLevels;
 pub use self::node::lineage::{Directories, Lineage};
 pub use self::node::status::{Role, Status};
 pub use self::pending::proposals::Proposed;
+#[doc(hidden)]
+pub use self::recovery::files::RaftFiles;
 pub use self::recovery::force_new_cluster::{Anew, begin_anew};
 #[doc(hidden)]
 pub use self::recovery::format::find_newer_format;
 pub use self::recovery::position::inspect;
 #[doc(hidden)]
-pub use self::recovery::restore::{create_imported_log, has_changed_since_import, write_imported_checkpoint};
+pub use self::recovery::restore::{
+    create_imported_log, create_imported_log_on, has_changed_since_import, write_imported_checkpoint,
+    write_imported_checkpoint_on,
+};
 #[doc(hidden)]
 pub use self::recovery::stopped::StoppedLog;
 pub use self::resources::capacity::Resources;

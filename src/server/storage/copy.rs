@@ -1,181 +1,203 @@
-//! A whole copy of a data folder, made within it before something is done to it that cannot be undone.
+//! The backup that a recovery makes inside a data directory before it changes that directory.
 //!
-//! `DATA-DIR/before-NAME` is a data folder itself, with the log inside wherever the original's lies. There is one
-//! at a time: a newer one takes the place of the older, unless that may hold what the folder has lost since. What people
-//! have put there themselves is nobody's to remove, whatever its name.
+//! `DATA-DIR/before-NAME` is a complete data directory, including the WAL from `--wal-dir`. It gets that name only
+//! when it is durable. A new backup replaces the older ones, unless they may hold data that the directory has lost
+//! since. A directory that a user has created or renamed is never removed.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::fs::{Disk, Fs};
+use super::document::{read_all, write_synced};
+use super::fs::Disk;
+use super::volume::Volume;
 
 const PREFIX: &str = "before-";
 const UNFINISHED: &str = "copying";
-/// A file in each copy that was made here, which holds the copy's name: whoever renames one keeps it.
+const DISCARDED: &str = "copying.old";
+/// A file in each backup that holds the backup's name, so that a renamed one is recognized.
 const MARK: &str = "copied-as";
 
 /// Files take whole blocks.
 const BLOCK_BYTES: u64 = 4096;
 
-/// What is copied.
+/// The data directory to back up.
 #[derive(Clone, Copy)]
 pub struct Original<'a> {
     pub data: &'a Path,
-    /// Folder of the log, within `data` or elsewhere.
+    /// The WAL directory, inside `data` or elsewhere.
     pub wal: &'a Path,
-    /// Older copies stay beside a newer one: what they were made for did not end.
+    /// Keep older backups beside a new one.
     pub keeps_older: bool,
 }
 
-impl Original<'_> {
-    /// Copies all of it, durably, or leaves nothing; returns where the copy is.
+const DISK: &Disk = &Disk { unsafe_no_fsync: false };
+
+impl<'a> Original<'a> {
+    /// Makes a durable backup and returns its path. Leaves nothing behind if it fails.
     ///
     /// # Errors
-    /// When something cannot be read or written, for want of room above all.
+    /// Any I/O error, such as a full volume.
     pub fn copy(&self, name: &str) -> io::Result<PathBuf> {
-        // Where that is not enough, the error is that of the file which does not fit.
-        self.make_room_for(1)?;
-        self.write_copy(name)
+        self.on(DISK).create(name)
     }
 
-    /// The same where as much room is left afterwards as the original takes; `None` where there is less.
+    /// Like [`Original::copy`], but returns `None` if less free space than the size of the data would remain.
     ///
     /// # Errors
     /// As [`Original::copy`].
     pub fn copy_if_there_is_room(&self, name: &str) -> io::Result<Option<PathBuf>> {
-        if self.make_room_for(2)? { self.write_copy(name).map(Some) } else { Ok(None) }
+        self.on(DISK).create_if_space_allows(name)
     }
 
-    fn write_copy(&self, name: &str) -> io::Result<PathBuf> {
-        let (unfinished, name) = (self.data.join(UNFINISHED), format!("{PREFIX}{name}"));
-        let copied = self.copy_to(&unfinished, &name);
-        if let Err(error) = copied {
-            // What is there of it is worth nothing; the error that is told is the first one.
-            let _ = remove_if_there(&unfinished);
+    /// Removes the backups that are older than `age`.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn drop_copy_after(&self, age: Duration) -> io::Result<()> {
+        self.on(DISK).remove_older_than(age)
+    }
+
+    /// Returns whether the data directory contains a backup.
+    pub fn has_copy(&self) -> bool {
+        self.on(DISK).exist()
+    }
+
+    #[doc(hidden)]
+    pub fn on(self, volume: &'a dyn Volume) -> Backups<'a> {
+        Backups { volume, original: self }
+    }
+}
+
+/// The operations of [`Original`], on any volume.
+pub struct Backups<'a> {
+    volume: &'a dyn Volume,
+    original: Original<'a>,
+}
+
+impl Backups<'_> {
+    pub fn create(&self, name: &str) -> io::Result<PathBuf> {
+        // If the space is too small, the copy fails with the error of the file that does not fit.
+        self.make_space_for(1)?;
+        self.write(name)
+    }
+
+    pub fn create_if_space_allows(&self, name: &str) -> io::Result<Option<PathBuf>> {
+        if self.make_space_for(2)? { self.write(name).map(Some) } else { Ok(None) }
+    }
+
+    pub fn remove_older_than(&self, age: Duration) -> io::Result<()> {
+        self.remove_if(|backup| self.volume.stat(backup).is_ok_and(|stat| stat.age > age))
+    }
+
+    pub fn exist(&self) -> bool {
+        self.list().is_ok_and(|backups| !backups.is_empty())
+    }
+
+    fn write(&self, name: &str) -> io::Result<PathBuf> {
+        let data = self.original.data;
+        let (unfinished, name) = (data.join(UNFINISHED), format!("{PREFIX}{name}"));
+        if let Err(error) = self.copy_to(&unfinished, &name) {
+            // The first error is the one to report.
+            let _ = self.remove_tree(&unfinished);
             return Err(error);
         }
-        let place = self.data.join(name);
-        remove_if_there(&place)?;
-        fs::rename(&unfinished, &place)?;
-        sync(self.data)?;
-        if !self.keeps_older {
-            self.drop_copies(|older| older != place)?;
+        let path = data.join(name);
+        self.discard(&path)?;
+        self.volume.rename(&unfinished, &path)?;
+        self.volume.sync_folder(data)?;
+        if !self.original.keeps_older {
+            self.remove_if(|older| older != path)?;
         }
-        Ok(place)
+        Ok(path)
     }
 
-    /// Whether there is room for so many copies, be it without the older ones: they go with the next one anyhow, and
-    /// before it where that makes the room.
-    fn make_room_for(&self, copies: u64) -> io::Result<bool> {
-        // What a crash has left of one counts as taken.
-        remove_if_there(&self.data.join(UNFINISHED))?;
-        let original =
-            self.folders().iter().map(|(folder, _)| size_bytes(folder)).sum::<io::Result<u64>>()?;
-        let (needed, free) = (copies * original, Disk::default().space(self.data)?.free);
-        if free >= needed || self.keeps_older {
+    /// Returns whether `copies` copies fit. Removes the older backups first if that makes the difference.
+    fn make_space_for(&self, copies: u64) -> io::Result<bool> {
+        [UNFINISHED, DISCARDED]
+            .iter()
+            .try_for_each(|name| self.remove_tree(&self.original.data.join(name)))?;
+        let size = self.sources().iter().map(|(from, _)| self.size_bytes(from)).sum::<io::Result<u64>>()?;
+        let (needed, free) = (copies * size, self.volume.space(self.original.data)?.free);
+        if free >= needed || self.original.keeps_older {
             return Ok(free >= needed);
         }
-        let older = self.copies()?;
-        let held = older.iter().map(|copy| size_bytes(copy)).sum::<io::Result<u64>>()?;
+        let held = self.list()?.iter().map(|backup| self.size_bytes(backup)).sum::<io::Result<u64>>()?;
         let is_enough = free.saturating_add(held) >= needed;
         if is_enough {
-            older.iter().try_for_each(fs::remove_dir_all)?;
+            self.remove_if(|_| true)?;
         }
         Ok(is_enough)
     }
 
-    /// Lets go of a copy that was made so long ago.
-    ///
-    /// # Errors
-    /// When the folder cannot be looked at, or the copy not be removed.
-    pub fn drop_copy_after(&self, age: Duration) -> io::Result<()> {
-        let is_old = |copy: &Path| {
-            let made = fs::metadata(copy).and_then(|folder| folder.modified());
-            made.is_ok_and(|made| made.elapsed().is_ok_and(|since| since > age))
-        };
-        self.drop_copies(is_old)
+    fn remove_if(&self, is_due: impl Fn(&Path) -> bool) -> io::Result<()> {
+        self.list()?.iter().filter(|backup| is_due(backup)).try_for_each(|backup| self.discard(backup))
     }
 
-    /// Returns whether the data directory contains a copy.
-    pub fn has_copy(&self) -> bool {
-        self.copies().is_ok_and(|copies| !copies.is_empty())
+    /// Removes a backup if it exists. It loses its name first, so that a crash leaves no partial backup.
+    fn discard(&self, backup: &Path) -> io::Result<()> {
+        let discarded = self.original.data.join(DISCARDED);
+        self.remove_tree(&discarded)?;
+        if self.volume.exists(backup) {
+            self.volume.rename(backup, &discarded)?;
+            self.volume.sync_folder(self.original.data)?;
+        }
+        self.remove_tree(&discarded)
     }
 
-    fn drop_copies(&self, is_due: impl Fn(&Path) -> bool) -> io::Result<()> {
-        self.copies()?.into_iter().filter(|copy| is_due(copy)).try_for_each(fs::remove_dir_all)
+    fn remove_tree(&self, directory: &Path) -> io::Result<()> {
+        if self.volume.exists(directory) { self.volume.remove_tree(directory) } else { Ok(()) }
     }
 
-    /// What is copied, and where to within the copy.
-    fn folders(&self) -> Vec<(PathBuf, &'static str)> {
-        let member = self.data.join("member");
-        let wal = (!self.wal.starts_with(&member)).then(|| (self.wal.to_owned(), "member/wal"));
+    /// Returns each directory to copy, with its path in the backup.
+    fn sources(&self) -> Vec<(PathBuf, &'static str)> {
+        let (member, wal) = (self.original.data.join("member"), self.original.wal);
+        let wal = (!wal.starts_with(&member)).then(|| (wal.to_owned(), "member/wal"));
         [(member, "member")].into_iter().chain(wal).collect()
     }
 
     fn copy_to(&self, target: &Path, name: &str) -> io::Result<()> {
-        fs::create_dir(target)?;
-        fs::write(target.join(MARK), name)?;
-        sync(&target.join(MARK))?;
-        self.folders().iter().try_for_each(|(from, to)| copy_folder(from, &target.join(to)))?;
-        sync(target)
+        self.volume.create_folder(target)?;
+        write_synced(self.volume, &target.join(MARK), name.as_bytes())?;
+        self.sources().iter().try_for_each(|(from, to)| self.copy_tree(from, &target.join(to)))?;
+        // A WAL from another directory was added after `member` was synced.
+        self.volume.sync_folder(&target.join("member"))?;
+        self.volume.sync_folder(target)
     }
 
-    fn copies(&self) -> io::Result<Vec<PathBuf>> {
-        let mut copies = Vec::new();
-        for entry in fs::read_dir(self.data)? {
-            let entry = entry?;
-            let copied_as = fs::read_to_string(entry.path().join(MARK));
-            if copied_as.is_ok_and(|name| entry.file_name() == *name) {
-                copies.push(entry.path());
-            }
+    fn copy_tree(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.volume.copy_entry(from, to)?;
+        if self.volume.is_file(from) {
+            return Ok(());
         }
-        Ok(copies)
+        self.volume
+            .list(from)?
+            .iter()
+            .try_for_each(|name| self.copy_tree(&from.join(name), &to.join(name)))?;
+        self.volume.sync_folder(to)
     }
-}
 
-fn remove_if_there(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
-
-fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
-    fs::set_permissions(to, fs::metadata(from)?.permissions())?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy_folder(&entry.path(), &target)?;
-        } else {
-            fs::copy(entry.path(), &target)?;
-            sync(&target)?;
-        }
-    }
-    sync(to)
-}
-
-fn size_bytes(folder: &Path) -> io::Result<u64> {
-    let mut sum = 0;
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        sum += match entry.file_type()?.is_dir() {
-            true => size_bytes(&entry.path())?,
-            false => entry.metadata()?.len().next_multiple_of(BLOCK_BYTES),
+    fn list(&self) -> io::Result<Vec<PathBuf>> {
+        let (data, fs) = (self.original.data, self.volume.read_only());
+        let is_backup = |name: &String| {
+            read_all(&*fs, &data.join(name).join(MARK)).is_ok_and(|mark| mark == name.as_bytes())
         };
+        Ok(fs.list(data)?.into_iter().filter(is_backup).map(|name| data.join(name)).collect())
     }
-    Ok(sum)
-}
 
-fn sync(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_all()
+    fn size_bytes(&self, path: &Path) -> io::Result<u64> {
+        let stat = self.volume.stat(path)?;
+        if !stat.is_directory {
+            return Ok(stat.size_bytes.next_multiple_of(BLOCK_BYTES));
+        }
+        self.volume.list(path)?.iter().map(|name| self.size_bytes(&path.join(name))).sum()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn write(path: &Path, text: &str) {

@@ -1,14 +1,16 @@
-//! The folder that a member owns, and the lock that keeps a second process out of it.
+//! A member's data directory, and the lock that keeps a second process out of it.
 
 use std::fs::{self, TryLockError};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use super::document::write_synced;
 use super::etcd_archive;
 use super::etcd_files;
-use super::fs::{Disk, Fs};
+use super::fs::Disk;
 use super::staging::{CONVERSION_FILE, STAGING, Staging};
+use super::volume::{Volume, VolumeLock};
 
 pub(super) const LOCK_FILE: &str = "lock";
 pub(super) const ETCD_GUARD_FILE: &str = "proxy";
@@ -49,12 +51,12 @@ impl Layout {
     }
 }
 
-/// A data folder held by this process; the lock goes with the value.
+/// A data directory that this process has locked. Dropping the value releases the lock.
 #[derive(Debug)]
 pub struct DataDir {
     layout: Layout,
     wal: PathBuf,
-    _lock: fs::File,
+    _lock: VolumeLock,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -73,37 +75,37 @@ pub enum OpenError {
 }
 
 impl DataDir {
-    /// Opens or makes the folder. `wal_dir` puts the log on another device (etcd's `--wal-dir`).
+    /// Opens or creates the directory. `wal_dir` is etcd's `--wal-dir`.
     pub fn open(root: &Path, wal_dir: Option<&Path>) -> Result<Self, OpenError> {
+        etcd_archive::refuse_interrupted_undo(root)
+            .map_err(|source| OpenError::Io { folder: root.to_owned(), source })?;
+        Self::open_on(&Disk::default(), root, wal_dir)
+    }
+
+    /// Like [`DataDir::open`], on a volume where no conversion from etcd is being undone.
+    #[doc(hidden)]
+    pub fn open_on(volume: &dyn Volume, root: &Path, wal_dir: Option<&Path>) -> Result<Self, OpenError> {
         let io_error = |source| OpenError::Io { folder: root.to_owned(), source };
-        let member = root.join("member");
-        let wal = wal_path(root, wal_dir);
-        etcd_archive::refuse_interrupted_undo(root).map_err(io_error)?;
-        Staging::resume(root, wal_dir).map_err(io_error)?;
-        refuse_foreign(root, &wal)?;
-        if !member.join("identity.json").exists() && root.join(ETCD_GUARD_FILE).is_file() {
+        let layout = Layout::new(root, wal_dir);
+        let wal = layout.wal();
+        Staging::resume(volume, root, wal_dir).map_err(io_error)?;
+        refuse_foreign(volume, root, &wal)?;
+        if !volume.exists(&layout.identity()) && volume.is_file(&root.join(ETCD_GUARD_FILE)) {
             tracing::warn!(
                 data_dir = %root.display(),
                 "the member directory was removed or never completed, so this member starts without data; if you \
                  meant to restore a snapshot, stop the member, delete the data directory and restore again"
             );
         }
-        let disk = Disk::default();
-        for folder in [&member.join("snap"), &wal] {
-            disk.create_folder(folder).map_err(io_error)?;
+        for directory in [&layout.snap(), &wal] {
+            volume.create_folder(directory).map_err(io_error)?;
         }
-        let lock = fs::OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(root.join(LOCK_FILE))
-            .map_err(io_error)?;
-        match lock.try_lock() {
-            Ok(()) => {
-                if let Err(error) = guard_against_etcd(root) {
+        match volume.try_lock(&root.join(LOCK_FILE), true) {
+            Ok(lock) => {
+                if let Err(error) = guard_against_etcd(volume, root) {
                     tracing::warn!(%error, "cannot protect the data directory from etcd");
                 }
-                Ok(Self { layout: Layout::new(root, wal_dir), wal, _lock: lock })
+                Ok(Self { layout, wal, _lock: lock })
             }
             Err(TryLockError::WouldBlock) => Err(OpenError::Held { folder: root.to_owned() }),
             Err(TryLockError::Error(source)) => Err(io_error(source)),
@@ -168,28 +170,27 @@ pub(super) fn wal_path(root: &Path, wal_dir: Option<&Path>) -> PathBuf {
 
 /// etcd would find none of its own files here and overwrite the WAL directory. It exits first if its data
 /// directory contains both `member` and `proxy`.
-pub(super) fn guard_against_etcd(root: &Path) -> io::Result<()> {
+pub(super) fn guard_against_etcd(volume: &dyn Volume, root: &Path) -> io::Result<()> {
     let guard = root.join(ETCD_GUARD_FILE);
-    if guard.exists() {
+    if volume.exists(&guard) {
         return Ok(());
     }
     let text = "This is a Kvorum data directory. This file keeps etcd from starting on it.\n\
                 Do not move etcd's original files back by hand: they lack every write since the conversion.\n\
                 Run kvorumctl convert undo, which checks that there was none.\n";
-    fs::write(guard, text)?;
-    Disk::default().sync_folder(root)
+    write_synced(volume, &guard, text.as_bytes())?;
+    volume.sync_folder(root)
 }
 
 /// A folder with etcd's own files in it must not be mistaken for an empty one: the member would
 /// come up without its data.
-fn refuse_foreign(root: &Path, wal: &Path) -> Result<(), OpenError> {
+fn refuse_foreign(volume: &dyn Volume, root: &Path, wal: &Path) -> Result<(), OpenError> {
     let foreign = |found: &str| OpenError::Foreign { folder: root.to_owned(), found: found.to_owned() };
-    if root.join(etcd_files::DATABASE).exists() {
+    if volume.exists(&root.join(etcd_files::DATABASE)) {
         return Err(foreign(etcd_files::DATABASE));
     }
-    let names =
-        etcd_files::segment_names(wal).map_err(|source| OpenError::Io { folder: wal.to_owned(), source })?;
-    match names.first() {
+    let names = volume.list(wal).map_err(|source| OpenError::Io { folder: wal.to_owned(), source })?;
+    match names.iter().filter(|name| name.ends_with(".wal")).min() {
         Some(name) => Err(foreign(name)),
         None => Ok(()),
     }

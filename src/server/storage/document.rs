@@ -1,4 +1,4 @@
-//! Small documents that must survive a crash whole: written beside, synced, renamed.
+//! Small files that are replaced atomically: written under a temporary name, synced, and renamed.
 
 use std::ffi::OsString;
 use std::io;
@@ -8,36 +8,58 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::fs::{Disk, Fs};
+use super::read_only::ReadOnly;
 
-/// Writes the document so that after a crash either the old or the new one is there, never a part.
+/// Durably replaces a JSON file. A crash leaves either the old contents or the new.
 pub fn write_json_durably<T: Serialize>(path: &Path, document: &T) -> io::Result<()> {
-    let mut text = serde_json::to_vec_pretty(document).map_err(io::Error::other)?;
-    text.push(b'\n');
-    let folder = path
-        .parent()
-        .ok_or_else(|| io::Error::other(format!("{} has no parent directory", path.display())))?;
-    let mut beside = OsString::from(path);
-    beside.push(".tmp");
-    let beside = Path::new(&beside);
-    let disk = Disk::default();
-    disk.create_folder(folder)?;
-    let file = disk.create(beside)?;
-    file.write_at(&text, 0)?;
-    file.sync_data()?;
-    disk.rename(beside, path)?;
-    disk.sync_folder(folder)
+    write_json_durably_on(&Disk::default(), path, document)
 }
 
-/// Reads a document; `None` if there is none. A document that does not parse is an error that names the file.
+/// Like [`write_json_durably`], on another file system.
+pub fn write_json_durably_on<T: Serialize>(fs: &dyn Fs, path: &Path, document: &T) -> io::Result<()> {
+    let mut text = serde_json::to_vec_pretty(document).map_err(io::Error::other)?;
+    text.push(b'\n');
+    let directory = path
+        .parent()
+        .ok_or_else(|| io::Error::other(format!("{} has no parent directory", path.display())))?;
+    let mut temporary = OsString::from(path);
+    temporary.push(".tmp");
+    let temporary = Path::new(&temporary);
+    fs.create_folder(directory)?;
+    write_synced(fs, temporary, &text)?;
+    fs.rename(temporary, path)?;
+    fs.sync_folder(directory)
+}
+
+/// Reads a JSON file, or returns `None` if it is missing. The error for invalid JSON names the file.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    let text = match std::fs::read(path) {
-        Ok(text) => text,
+    read_json_on(&ReadOnly, path)
+}
+
+/// Like [`read_json`], on another file system.
+pub fn read_json_on<T: DeserializeOwned>(fs: &dyn Fs, path: &Path) -> io::Result<Option<T>> {
+    let text = match read_all(fs, path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+        text => text?,
     };
     serde_json::from_slice(&text)
         .map(Some)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", path.display())))
+}
+
+/// Creates a file and syncs its contents, but not its name.
+pub(super) fn write_synced(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = fs.create(path)?;
+    file.write_at(bytes, 0)?;
+    file.sync_data()
+}
+
+pub(super) fn read_all(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
+    let file = fs.open(path)?;
+    let mut bytes = vec![0; usize::try_from(file.size_bytes()?).map_err(io::Error::other)?];
+    let count = file.read_at(&mut bytes, 0)?;
+    bytes.truncate(count);
+    Ok(bytes)
 }
 
 #[cfg(test)]

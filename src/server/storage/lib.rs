@@ -37,16 +37,21 @@ mod read_only;
 pub mod segments;
 mod staging;
 mod version;
+mod volume;
 pub mod wal;
 
 #[doc(hidden)]
 pub use ballast::Ballast;
 pub use checkpoint::Checkpoints;
+#[doc(hidden)]
+pub use copy::Backups;
 pub use copy::Original;
 #[doc(hidden)]
 pub use data_dir::Layout;
 pub use data_dir::{DataDir, OpenError};
 pub use document::{read_json, write_json_durably};
+#[doc(hidden)]
+pub use document::{read_json_on, write_json_durably_on};
 #[doc(hidden)]
 pub use etcd_archive::EtcdArchive;
 #[doc(hidden)]
@@ -56,3 +61,5 @@ pub use read_only::{ReadLock, ReadOnly};
 #[doc(hidden)]
 pub use staging::Staging;
 pub use version::UnsupportedVersion;
+#[doc(hidden)]
+pub use volume::{Stat, Volume, VolumeLock};

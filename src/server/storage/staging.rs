@@ -8,7 +8,7 @@
 //! After a crash before step 2, the import starts over. After a later one, [`Staging::resume`] finishes it.
 //! The conversion of a cluster keeps a filled directory through restarts, until all members have one.
 
-use std::fs::{self, File};
+use std::fs::TryLockError;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,50 +16,66 @@ use std::sync::Arc;
 use super::ballast::BALLAST_FILE;
 use super::data_dir::{ETCD_GUARD_FILE, LOCK_FILE, guard_against_etcd};
 use super::etcd_archive::{archive_name, archive_wal, count_archives};
-use super::etcd_files::lock;
 use super::fs::{Disk, Fs};
 use super::segments::Segments;
+use super::volume::{Volume, VolumeLock};
 
 pub(super) const STAGING: &str = "member.restoring";
 pub(super) const CONVERSION_FILE: &str = "conversion.json";
 
 /// A `member` directory under construction. Dropping it before a commit removes what it created.
 pub struct Staging {
+    volume: Arc<dyn Volume>,
     root: PathBuf,
     /// How many directories were created, from `root` upwards.
     created: usize,
     is_kept: bool,
-    _lock: File,
+    _lock: VolumeLock,
 }
 
 impl Staging {
     /// Returns whether `root` is missing, or contains only an interrupted restore and the files that a stopped
     /// member leaves beside its `member` directory.
     pub fn is_vacant(root: &Path) -> bool {
+        Self::is_vacant_on(&Disk::default(), root)
+    }
+
+    pub fn is_vacant_on(volume: &dyn Volume, root: &Path) -> bool {
         let is_ignored = |name: &String| match name.as_str() {
             STAGING | "lost+found" => true,
-            LOCK_FILE => lock(&root.join(name)).is_ok(),
-            ETCD_GUARD_FILE | BALLAST_FILE => root.join(name).is_file(),
+            LOCK_FILE => lock(volume, &root.join(name)).is_ok(),
+            ETCD_GUARD_FILE | BALLAST_FILE => volume.is_file(&root.join(name)),
             _ => false,
         };
-        Disk::default().list(root).is_ok_and(|names| names.iter().all(is_ignored))
+        volume.list(root).is_ok_and(|names| names.iter().all(is_ignored))
     }
 
     /// Creates an empty staging directory in `root`, in place of any earlier one.
     pub fn create(root: &Path) -> io::Result<Self> {
-        let created = root.ancestors().take_while(|directory| !directory.exists()).count();
-        Disk::default().create_folder(root)?;
-        let staging = Self { root: root.to_owned(), created, is_kept: false, _lock: lock(root)? };
-        if root.join(STAGING).exists() {
-            // The record says that the directory is complete, so it goes first.
-            if staging.conversion().exists() {
-                fs::remove_file(staging.conversion())?;
-                Disk::default().sync_folder(&root.join(STAGING))?;
-            }
-            fs::remove_dir_all(root.join(STAGING))?;
-        }
-        Disk::default().create_folder(&staging.snap())?;
+        Self::create_on(Arc::new(Disk::default()), root)
+    }
+
+    pub fn create_on(volume: Arc<dyn Volume>, root: &Path) -> io::Result<Self> {
+        let created = root.ancestors().take_while(|directory| !volume.exists(directory)).count();
+        volume.create_folder(root)?;
+        let _lock = lock(&*volume, root)?;
+        let staging = Self { volume, root: root.to_owned(), created, is_kept: false, _lock };
+        staging.discard()?;
+        staging.volume.create_folder(&staging.snap())?;
         Ok(staging)
+    }
+
+    /// Removes the staging directory. The two files that declare it complete go first.
+    fn discard(&self) -> io::Result<()> {
+        let (volume, directory) = (&self.volume, self.root.join(STAGING));
+        if !volume.exists(&directory) {
+            return Ok(());
+        }
+        for record in [self.conversion(), self.identity()].iter().filter(|record| volume.exists(record)) {
+            volume.remove(record)?;
+            volume.sync_folder(&directory)?;
+        }
+        volume.remove_tree(&directory)
     }
 
     /// Leaves the directory in place for [`Staging::reopen`].
@@ -69,7 +85,8 @@ impl Staging {
 
     /// Opens the directory that [`Staging::keep`] left. Dropping the result leaves it in place again.
     pub fn reopen(root: &Path) -> io::Result<Self> {
-        Ok(Self { root: root.to_owned(), created: 0, is_kept: true, _lock: lock(root)? })
+        let volume = Arc::new(Disk::default());
+        Ok(Self { _lock: lock(&*volume, root)?, volume, root: root.to_owned(), created: 0, is_kept: true })
     }
 
     pub fn conversion(&self) -> PathBuf {
@@ -87,7 +104,7 @@ impl Staging {
 
     /// Opens the segments that receive the restored values.
     pub fn open_segments(&self) -> io::Result<Segments> {
-        Segments::open(Arc::new(Disk::default()), &self.snap(), None)
+        Segments::open(self.volume.clone(), &self.snap(), None)
     }
 
     pub fn identity(&self) -> PathBuf {
@@ -96,19 +113,19 @@ impl Staging {
 
     /// Publishes the staged directory. Fails if a member has appeared in the meantime.
     pub fn commit(mut self) -> io::Result<()> {
-        publish(&self.root)?;
+        publish(&*self.volume, &self.root)?;
         self.is_kept = true;
         Ok(())
     }
 
     /// Keeps etcd from starting directly on the archive that [`Staging::replace_etcd`] will fill.
     pub fn guard_archive(&self) -> io::Result<()> {
-        guard_against_etcd(&self.create_archive()?)
+        guard_against_etcd(&*self.volume, &self.create_archive()?)
     }
 
     fn create_archive(&self) -> io::Result<PathBuf> {
         let archive = self.root.join(archive_name(count_archives(&self.root) + 1));
-        Disk::default().create_folder(&archive).map(|()| archive)
+        self.volume.create_folder(&archive).map(|()| archive)
     }
 
     /// Publishes the staged directory in place of etcd's files, and returns where those are now.
@@ -116,49 +133,67 @@ impl Staging {
         let archive = self.create_archive()?;
         rename(&self.root.join("member"), &archive.join("member"))?;
         self.is_kept = true;
-        Disk::default().sync_folder(&archive)?;
-        guard_against_etcd(&self.root)?;
+        self.volume.sync_folder(&archive)?;
+        guard_against_etcd(&*self.volume, &self.root)?;
         archive_wal(&self.root, wal_dir)?;
-        publish(&self.root).map(|()| archive)
+        publish(&*self.volume, &self.root).map(|()| archive)
     }
 
     /// Finishes an interrupted commit, if there is one. Fails if the staged directory is incomplete.
-    pub(super) fn resume(root: &Path, wal_dir: Option<&Path>) -> io::Result<()> {
-        if !root.join(STAGING).exists() || root.join("member").exists() {
+    pub(super) fn resume(volume: &dyn Volume, root: &Path, wal_dir: Option<&Path>) -> io::Result<()> {
+        if !volume.exists(&root.join(STAGING)) || volume.exists(&root.join("member")) {
             return Ok(());
         }
-        let _lock = lock(root)?;
-        if !root.join(STAGING).join("identity.json").exists() {
+        let _lock = lock(volume, root)?;
+        if !volume.exists(&root.join(STAGING).join("identity.json")) {
             let message = "a snapshot restore was interrupted; run kvorumctl snapshot restore again";
             return Err(io::Error::new(ErrorKind::InvalidData, message));
         }
-        archive_wal(root, wal_dir)?;
-        publish(root)
+        if volume.exists(&root.join(archive_name(1))) {
+            archive_wal(root, wal_dir)?;
+        }
+        publish(volume, root)
     }
 }
 
 impl Drop for Staging {
     fn drop(&mut self) {
         // If this fails, the next attempt removes the leftovers.
-        if !self.is_kept && fs::remove_dir_all(self.root.join(STAGING)).is_ok() {
-            let _ = self.root.ancestors().take(self.created).try_for_each(fs::remove_dir);
+        if !self.is_kept && self.discard().is_ok() {
+            let _ =
+                self.root.ancestors().take(self.created).try_for_each(|path| self.volume.remove_empty(path));
         }
     }
 }
 
-fn publish(root: &Path) -> io::Result<()> {
-    rename(&root.join(STAGING), &root.join("member"))?;
-    Disk::default().sync_folder(root)
+fn lock(volume: &dyn Volume, path: &Path) -> io::Result<VolumeLock> {
+    volume.try_lock(path, false).map_err(|error| match error {
+        TryLockError::WouldBlock => {
+            io::Error::other(format!("{} is locked by another process; stop it first", path.display()))
+        }
+        TryLockError::Error(error) => error,
+    })
+}
+
+fn publish(volume: &dyn Volume, root: &Path) -> io::Result<()> {
+    rename_on(volume, &root.join(STAGING), &root.join("member"))?;
+    volume.sync_folder(root)
 }
 
 pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to).map_err(|error| {
+    rename_on(&Disk::default(), from, to)
+}
+
+fn rename_on(fs: &dyn Fs, from: &Path, to: &Path) -> io::Result<()> {
+    fs.rename(from, to).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot move {} to {}: {error}", from.display(), to.display()))
     })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::DataDir;
 

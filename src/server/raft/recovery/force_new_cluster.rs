@@ -20,9 +20,10 @@ use kvorum_core::types::MemberId;
 use kvorum_state::apply::{Command, Envelope, ProposalId};
 use kvorum_state::engine;
 use kvorum_storage::Checkpoints;
-use kvorum_storage::fs::{Disk, Fs};
-use kvorum_storage::wal::{Entry, Look, Options, Record, Wal};
+use kvorum_storage::fs::Fs;
+use kvorum_storage::wal::{Entry, Look, Record};
 
+use super::files::{RaftFiles, append};
 use super::position::last_membership;
 use super::salvage;
 use crate::codec::{self, invalid_data};
@@ -48,13 +49,22 @@ pub struct Anew {
 /// [`io::ErrorKind::InvalidData`] if the readable data does not reach the last entry to keep, or does not list this
 /// member. Any other kind is an I/O error.
 pub fn begin_anew(wal: &Path, snap: &Path, anew: &Anew) -> io::Result<()> {
-    let fs: Arc<dyn Fs> = Arc::new(Disk::default());
-    let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
-    let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
-    salvage::repair(&fs, wal, checkpoint.as_ref(), anew.last)?;
-    // This must follow the repair, because an older checkpoint is current only together with the log.
-    Checkpoints::drop_newer_at(snap, file.map(|file| file.position))?;
-    rewrite_wal(fs, wal, checkpoint.unwrap_or_default(), anew)
+    RaftFiles::on_disk(wal, snap).force_new_cluster(anew)
+}
+
+impl RaftFiles {
+    /// See [`begin_anew`].
+    pub fn force_new_cluster(&self, anew: &Anew) -> io::Result<()> {
+        let checkpoints = self.checkpoints();
+        let file = engine::newest_intact(&checkpoints)?;
+        let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
+        salvage::repair(&self.fs, &self.wal, checkpoint.as_ref(), anew.last)?;
+        // This must follow the repair, because an older checkpoint is current only together with the log.
+        if !checkpoints.latest().is_ok_and(|latest| latest == file) {
+            Checkpoints::drop_newer_at(&self.snap, file.map(|file| file.position))?;
+        }
+        rewrite_wal(Arc::clone(&self.fs), &self.wal, checkpoint.unwrap_or_default(), anew)
+    }
 }
 
 fn rewrite_wal(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<()> {
@@ -63,8 +73,7 @@ fn rewrite_wal(fs: Arc<dyn Fs>, wal: &Path, checkpoint: SnapshotMeta, anew: &Ane
         return Err(damage.into());
     }
     let records = records(&log, checkpoint, anew)?;
-    let (wal, _) = Wal::open_on(fs, wal, Options::default())?;
-    wal.write(records)
+    append(fs, wal, |_| Ok(records))
 }
 
 fn records(log: &Look, checkpoint: SnapshotMeta, anew: &Anew) -> io::Result<Vec<Record>> {
@@ -114,6 +123,7 @@ mod tests {
     use kvorum_core::membership::Member;
     use kvorum_core::types::{LogIndex, Term};
     use kvorum_storage::fs_forgetful::Forgetful;
+    use kvorum_storage::wal::{Options, Wal};
     use rand::SeedableRng;
     use rand::rngs::StdRng;
 

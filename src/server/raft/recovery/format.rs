@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::path::Path;
 
 use kvorum_state::apply::Checkpoint;
-use kvorum_storage::fs::Disk;
 use kvorum_storage::wal::{self, Look};
 use kvorum_storage::{Checkpoints, UnsupportedVersion};
 
+use super::files::RaftFiles;
 use crate::codec;
 use crate::log::checkpoint;
 use crate::types::Payload;
@@ -19,19 +19,26 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Reads a stopped member's WAL and newest checkpoint, and returns the first thing that only a later release can
 /// read. Ignores corruption and changes nothing.
 pub fn find_newer_format(wal: &Path, snap: &Path) -> Option<UnsupportedVersion> {
-    let newer = |result: io::Result<()>| UnsupportedVersion::find(&result.err()?).cloned();
-    newer(check_checkpoint(snap)).or_else(|| newer(check_wal(wal)))
+    RaftFiles::read_only(wal, snap).find_newer_format()
 }
 
-fn check_checkpoint(snap: &Path) -> io::Result<()> {
-    let Some(file) = Checkpoints::newest_whole_at(snap)? else { return Ok(()) };
+impl RaftFiles {
+    /// See [`find_newer_format`].
+    pub fn find_newer_format(&self) -> Option<UnsupportedVersion> {
+        let newer = |result: io::Result<()>| UnsupportedVersion::find(&result.err()?).cloned();
+        newer(check_checkpoint(&self.checkpoints())).or_else(|| newer(check_wal(self)))
+    }
+}
+
+fn check_checkpoint(checkpoints: &Checkpoints) -> io::Result<()> {
+    let Some(file) = checkpoints.newest_passing(|_| Ok(()))? else { return Ok(()) };
     checkpoint::meta(&file)?;
-    Checkpoint::read_feature_level(&mut Checkpoints::read_only(snap).read(&file)?)?;
+    Checkpoint::read_feature_level(&mut checkpoints.read(&file)?)?;
     Ok(())
 }
 
-fn check_wal(wal: &Path) -> io::Result<()> {
-    let pieces = Look::pieces(&Disk::default(), wal)?;
+fn check_wal(files: &RaftFiles) -> io::Result<()> {
+    let pieces = Look::pieces(&*files.fs, &files.wal)?;
     pieces.iter().try_for_each(|piece| {
         check_entries(piece.recovered.first.unwrap_or(0), |range, bytes| piece.read(range, bytes))
     })

@@ -4,6 +4,7 @@
 //! only voter. The new cluster has the next epoch, and the handshake refuses members of any other. Every write here
 //! can be repeated after a crash with the same result.
 
+pub(crate) mod files;
 pub(crate) mod force_new_cluster;
 pub(crate) mod format;
 pub(crate) mod position;

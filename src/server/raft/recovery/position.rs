@@ -8,10 +8,10 @@ use kvorum_core::recovery::{self, CHECKSUM_OK, Config, Position};
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::State;
 use kvorum_state::engine;
-use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::{self, Look, Wal};
 use openraft::async_runtime::watch::WatchReceiver;
 
+use super::files::RaftFiles;
 use super::salvage::{self, Salvage};
 use crate::codec;
 use crate::log::{Raft, checkpoint};
@@ -59,42 +59,50 @@ pub(crate) fn of_running(
 /// Reads the position of a stopped member. The checksum field lists any damage. The position is then that of the data
 /// from which a new cluster could be forced, or else of the log before the damage.
 pub fn inspect(wal: &Path, snap: &Path) -> Position {
-    let mut problems = Vec::new();
-    let mut stored = StoredLog::default();
-    let checkpoints = Checkpoints::read_only(snap);
-    let verified = |file| engine::verify(&checkpoints, &file).and_then(|()| checkpoint::meta(&file));
-    match checkpoints.latest().and_then(|file| file.map(verified).transpose()) {
-        Ok(checkpoint) => stored = StoredLog::after(checkpoint),
-        Err(error) => problems.push(error.to_string()),
-    }
-    match Look::at(wal) {
-        Ok(log) => {
-            problems.extend(log.damage.as_ref().map(wal::Error::to_string));
-            if problems.is_empty() && salvage::has_gap(&log.recovered, stored.end_of_checkpoint()) {
-                problems.push(format!("{} in {}", salvage::NO_CHECKPOINT, wal.display()));
-            }
-            if let Err(error) = stored.load(&log) {
-                problems.push(format!("log in {}: {error}", wal.display()));
-            }
+    RaftFiles::read_only(wal, snap).inspect()
+}
+
+impl RaftFiles {
+    /// See [`inspect`].
+    pub fn inspect(&self) -> Position {
+        let wal = &self.wal;
+        let mut problems = Vec::new();
+        let mut stored = StoredLog::default();
+        let checkpoints = self.checkpoints();
+        let verified = |file| engine::verify(&checkpoints, &file).and_then(|()| checkpoint::meta(&file));
+        match checkpoints.latest().and_then(|file| file.map(verified).transpose()) {
+            Ok(checkpoint) => stored = StoredLog::after(checkpoint),
+            Err(error) => problems.push(error.to_string()),
         }
-        Err(error) => problems.push(error.to_string()),
+        match Look::on(&*self.fs, wal) {
+            Ok(log) => {
+                problems.extend(log.damage.as_ref().map(wal::Error::to_string));
+                if problems.is_empty() && salvage::has_gap(&log.recovered, stored.end_of_checkpoint()) {
+                    problems.push(format!("{} in {}", salvage::NO_CHECKPOINT, wal.display()));
+                }
+                if let Err(error) = stored.load(&log) {
+                    problems.push(format!("log in {}: {error}", wal.display()));
+                }
+            }
+            Err(error) => problems.push(error.to_string()),
+        }
+        if problems.is_empty() {
+            let revision = super::stopped::revision_after_last_entry(self);
+            let revision =
+                revision.inspect_err(|error| tracing::warn!(%error, "failed to compute the revision")).ok();
+            return Position { checksum: CHECKSUM_OK.to_owned(), revision, ..stored.position() };
+        }
+        let salvaged = Salvage::find(self)
+            .and_then(|salvaged| salvaged.map(|salvaged| salvaged.stored_log()).transpose());
+        let salvageable = matches!(salvaged, Ok(Some(_)));
+        match salvaged {
+            Ok(Some(salvaged)) => stored = salvaged,
+            Ok(None) => problems.push(salvage::NOTHING_LEFT.to_owned()),
+            Err(error) => problems.push(error.to_string()),
+        }
+        problems.dedup();
+        Position { checksum: problems.join("; "), salvageable, ..stored.position() }
     }
-    if problems.is_empty() {
-        let revision = super::stopped::revision_after_last_entry(wal, snap);
-        let revision =
-            revision.inspect_err(|error| tracing::warn!(%error, "failed to compute the revision")).ok();
-        return Position { checksum: CHECKSUM_OK.to_owned(), revision, ..stored.position() };
-    }
-    let salvaged = Salvage::find(wal, snap)
-        .and_then(|salvaged| salvaged.map(|salvaged| salvaged.stored_log()).transpose());
-    let salvageable = matches!(salvaged, Ok(Some(_)));
-    match salvaged {
-        Ok(Some(salvaged)) => stored = salvaged,
-        Ok(None) => problems.push(salvage::NOTHING_LEFT.to_owned()),
-        Err(error) => problems.push(error.to_string()),
-    }
-    problems.dedup();
-    Position { checksum: problems.join("; "), salvageable, ..stored.position() }
 }
 
 /// A summary of the checkpoint and the log in a data directory.

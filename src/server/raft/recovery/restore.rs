@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, Term};
@@ -13,9 +14,11 @@ use kvorum_state::apply::{Command, Image};
 use kvorum_state::engine::write_checkpoint;
 use kvorum_state::lease::LeaseCommand;
 use kvorum_storage::Checkpoints;
+use kvorum_storage::fs::{Disk, Fs};
 use kvorum_storage::segments::Segments;
-use kvorum_storage::wal::{Look, Options, Record, Wal};
+use kvorum_storage::wal::{Look, Record, Recovered};
 
+use super::files::append;
 use crate::codec;
 use crate::log::checkpoint;
 use crate::types::{LogId, Membership, Payload, RaftTerm, StoredMembership, client_index};
@@ -33,6 +36,17 @@ pub fn write_imported_checkpoint(
     image: Image,
     members: &[Member],
 ) -> io::Result<()> {
+    write_imported_checkpoint_on(Arc::new(Disk::default()), snap, segments, image, members)
+}
+
+/// Like [`write_imported_checkpoint`], on any file system.
+pub fn write_imported_checkpoint_on(
+    fs: Arc<dyn Fs>,
+    snap: &Path,
+    segments: &Segments,
+    image: Image,
+    members: &[Member],
+) -> io::Result<()> {
     let last = imported_position();
     let nodes: BTreeMap<_, _> = members.iter().map(|member| (member.id, member.clone())).collect();
     let voters = members.iter().filter(|member| !member.is_learner).map(|member| member.id).collect();
@@ -41,13 +55,27 @@ pub fn write_imported_checkpoint(
     let meta = codec::checkpoint_meta(&last, &StoredMembership::new(Some(last), membership));
     let (index, term) = (LogIndex(client_index(Some(last))), Term(last.leader_id.term.0));
     let state = image.into_checkpoint(index, term, members.to_vec());
-    write_checkpoint(&Checkpoints::open(snap, 0)?, segments, checkpoint::position(&last), &meta, &state)
-        .map(drop)
+    write_checkpoint(
+        &Checkpoints::open_on(fs, snap, 0)?,
+        segments,
+        checkpoint::position(&last),
+        &meta,
+        &state,
+    )
+    .map(drop)
 }
 
 /// Durably starts the log after the imported checkpoint. May be repeated until Raft has started.
 pub fn create_imported_log(directory: &Path) -> io::Result<()> {
-    let (wal, recovered) = Wal::open(directory, Options::default())?;
+    create_imported_log_on(Arc::new(Disk::default()), directory)
+}
+
+/// Like [`create_imported_log`], on any file system.
+pub fn create_imported_log_on(fs: Arc<dyn Fs>, directory: &Path) -> io::Result<()> {
+    append(fs, directory, first_records)
+}
+
+fn first_records(recovered: Recovered) -> io::Result<Vec<Record>> {
     let last = imported_position();
     let is_purged_elsewhere = recovered.purged.is_some_and(|(through, _)| through != last.index);
     if recovered.vote.is_some() || is_purged_elsewhere {
@@ -56,10 +84,7 @@ pub fn create_imported_log(directory: &Path) -> io::Result<()> {
         ));
     }
     let position = codec::position_bytes(&last);
-    wal.write(vec![
-        Record::Purged { through: last.index, position: position.clone() },
-        Record::Committed(position),
-    ])
+    Ok(vec![Record::Purged { through: last.index, position: position.clone() }, Record::Committed(position)])
 }
 
 /// Returns whether the log of an imported member may hold a change to the imported data or members, committed or

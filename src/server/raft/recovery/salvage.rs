@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use kvorum_core::recovery;
 use kvorum_state::engine;
-use kvorum_storage::Checkpoints;
-use kvorum_storage::fs::{self, Fs};
+use kvorum_storage::fs::Fs;
 use kvorum_storage::wal::{Look, Record, Recovered, Wal};
 
+use super::files::RaftFiles;
 use super::position::StoredLog;
 use crate::codec::{self, invalid_data};
 use crate::log::checkpoint;
@@ -27,9 +27,9 @@ pub(crate) struct Salvage {
 
 impl Salvage {
     /// Like [`Salvage::find_on`], with the newest intact checkpoint.
-    pub(crate) fn find(wal: &Path, snap: &Path) -> io::Result<Option<Salvage>> {
-        let file = engine::newest_intact(&Checkpoints::read_only(snap))?;
-        Salvage::find_on(&fs::Disk::default(), wal, file.as_ref().map(checkpoint::meta).transpose()?)
+    pub(crate) fn find(files: &RaftFiles) -> io::Result<Option<Salvage>> {
+        let file = engine::newest_intact(&files.checkpoints())?;
+        Salvage::find_on(&*files.fs, &files.wal, file.as_ref().map(checkpoint::meta).transpose()?)
     }
 
     /// Returns `None` if no part of the log continues from the checkpoint or starts at the first entry. Changes

@@ -2,16 +2,16 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
 use kvorum_core::recovery::Position;
 use kvorum_core::types::{LogIndex, Term};
 use kvorum_state::apply::{Applier, Rejection};
 use kvorum_state::engine;
+use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::CheckpointFile;
 use kvorum_storage::wal::Look;
-use kvorum_storage::{Checkpoints, ReadOnly};
 
+use super::files::RaftFiles;
 use super::position::StoredLog;
 use super::salvage;
 use crate::codec;
@@ -32,8 +32,13 @@ pub struct StoppedLog {
 impl StoppedLog {
     /// Fails if the checkpoint or the log is damaged, or if entries are missing between them.
     pub fn open(wal: &Path, snap: &Path) -> io::Result<StoppedLog> {
-        let checkpoints = Checkpoints::existing_on(Arc::new(ReadOnly), snap);
-        let (checkpoint, log) = (checkpoints.latest()?, Look::on(&ReadOnly, wal)?);
+        Self::open_on(&RaftFiles::read_only(wal, snap))
+    }
+
+    /// Like [`StoppedLog::open`], on any file system.
+    pub fn open_on(files: &RaftFiles) -> io::Result<StoppedLog> {
+        let checkpoints = files.checkpoints();
+        let (checkpoint, log) = (checkpoints.latest()?, Look::on(&*files.fs, &files.wal)?);
         if let Some(damage) = &log.damage {
             return Err(codec::invalid_data(damage.to_string()));
         }
@@ -86,8 +91,8 @@ impl StoppedLog {
 }
 
 /// Returns the revision that a recovery would reach. That includes uncommitted entries, because a recovery keeps them.
-pub(super) fn revision_after_last_entry(wal: &Path, snap: &Path) -> io::Result<i64> {
-    let stopped = StoppedLog::open(wal, snap)?;
+pub(super) fn revision_after_last_entry(files: &RaftFiles) -> io::Result<i64> {
+    let stopped = StoppedLog::open_on(files)?;
     let last = LogIndex(stopped.log.recovered.last.map_or(0, |last| last + 1));
     Ok(stopped.replay(last)?.state().store().revision().0)
 }
