@@ -1,10 +1,11 @@
-//! The import graphs of the Raft crate and the planner: their parts form layers, and no cycle has more than a few files.
+//! The import graphs of Raft, bootstrap and the planner: their parts form layers, and no cycle has more than a few files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{self, Source};
 
 const RAFT: &str = "server/raft/";
+const BOOTSTRAP: &str = "server/bootstrap/";
 const PLANNER: &str = "operator/planner/";
 const CYCLE_FILES_MAX: usize = 5;
 
@@ -12,7 +13,7 @@ const CYCLE_FILES_MAX: usize = 5;
 const FACTS: &[&str] = &["observed", "names", "settings", "condition", "helper"];
 
 /// The Raft crate's top-level modules. Each may import only those before it.
-const LAYERS: &[&str] = &[
+const RAFT_LAYERS: &[&str] = &[
     "error",
     "timing",
     "host",
@@ -36,12 +37,30 @@ const LAYERS: &[&str] = &[
     "start",
 ];
 
+/// The same for the bootstrap crate.
+const BOOTSTRAP_LAYERS: &[&str] = &[
+    "image_paths",
+    "error",
+    "host",
+    "flags",
+    "directory",
+    "decide",
+    "status",
+    "peers",
+    "members",
+    "steps",
+    "offline",
+    "bootstrapper",
+];
+
 /// A module path below the crate root, such as `["log", "store"]`.
 type Module = Vec<String>;
 type Graph = BTreeMap<Module, BTreeSet<Module>>;
 
 fn module_of(file: &Source) -> Module {
-    let path = file.path.trim_start_matches(RAFT).trim_start_matches(PLANNER).trim_end_matches(".rs");
+    let path = [RAFT, BOOTSTRAP, PLANNER]
+        .iter()
+        .fold(file.path.trim_end_matches(".rs"), |path, root| path.trim_start_matches(root));
     path.split('/').filter(|part| !["lib", "mod"].contains(part)).map(str::to_owned).collect()
 }
 
@@ -131,7 +150,7 @@ fn largest_cycle(graph: &Graph) -> Vec<String> {
 
 #[test]
 fn no_import_cycle_is_large() {
-    for directory in [RAFT, PLANNER] {
+    for directory in [RAFT, BOOTSTRAP, PLANNER] {
         let cycle = largest_cycle(&crate_graph(directory));
         assert!(!cycle.is_empty(), "no file matches src/{directory}");
         assert!(
@@ -152,14 +171,24 @@ fn the_observed_state_imports_no_decisions() {
 
 #[test]
 fn the_parts_of_the_raft_crate_import_only_lower_layers() {
+    assert_layered(RAFT, RAFT_LAYERS);
+}
+
+#[test]
+fn the_parts_of_the_bootstrap_crate_import_only_lower_layers() {
+    assert_layered(BOOTSTRAP, BOOTSTRAP_LAYERS);
+}
+
+fn assert_layered(directory: &str, layers: &[&str]) {
     let layer = |module: &Module| match module.first() {
-        Some(top) => {
-            LAYERS.iter().position(|layer| layer == top).unwrap_or_else(|| panic!("add {top} to LAYERS"))
-        }
-        None => LAYERS.len(),
+        Some(top) => layers
+            .iter()
+            .position(|layer| layer == top)
+            .unwrap_or_else(|| panic!("add {top} to the layers of {directory}")),
+        None => layers.len(),
     };
     let mut upward = Vec::new();
-    for (module, imports) in &crate_graph(RAFT) {
+    for (module, imports) in &crate_graph(directory) {
         let own = layer(module);
         let above = imports.iter().filter(|import| layer(import) > own);
         upward.extend(

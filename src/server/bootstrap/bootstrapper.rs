@@ -1,68 +1,10 @@
-//! Cluster bootstrap: turns a data directory and flags into a member's [`Identity`].
-//!
-//! 1. `start_action` decides whether the member restarts, creates a cluster or joins one.
-//! 2. `source` gets the initial member list from the flags, from `discovery` or from `srv` records.
-//! 3. `new_cluster` or `join` runs the `handshake` with those members. `routes` serves the other side of it.
-//!
-//! An empty data directory never creates a second cluster, and a member ID that has started once never starts
-//! again without its data. `handshake` explains why. After quorum loss, `recover` forces a new cluster.
-//! `restore` creates one from a snapshot, and `convert` from the data directories of a stopped etcd cluster.
-
-mod start_action;
-mod convert;
-pub mod discovery;
-mod error;
-mod facts;
-mod first_start;
-mod new_cluster;
-mod handshake;
-mod identity;
-pub mod ids;
-#[doc(hidden)]
-pub mod image_paths;
-mod initial_cluster;
-mod initial_members;
-mod join;
-mod progress;
-mod offline;
-mod peer_http;
-mod recover;
-mod report;
-mod restore;
-mod source;
-mod routes;
-mod local_member;
-mod service_url;
-mod srv;
-mod stopped;
+//! Drives a member's start: chooses the action, runs its step, and stays up to report a refusal.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-
-#[doc(hidden)]
-pub use convert::{Opened, UndoError, open_data_dir, undo_conversion};
-use error::StartError;
-pub use error::{DiskError, Error};
-pub use first_start::{ClusterState, FirstStart, Recover, Source, SrvSource};
-pub use identity::Identity;
-use identity::{Document, Nonce, Owner};
-pub use initial_cluster::InitialCluster;
-use initial_members::InitialMembers;
-use local_member::LocalMember;
-pub use local_member::Running;
-use new_cluster::BootstrapOutcome;
-pub use offline::{Offline, OfflineError};
-use recover::Copies;
-pub use report::Standing;
-#[doc(hidden)]
-pub use restore::{RestoreError, RestoreOptions, RestoredMember, restore};
-use start_action::{StartAction, choose_action};
-#[doc(hidden)]
-pub use stopped::StoppedMember;
-
 use kvorum_client::{MemberState, Names, ServerState};
 use kvorum_core::feature::MemberLevels;
 use kvorum_core::membership::Member;
@@ -72,34 +14,58 @@ use kvorum_storage::{DataDir, Layout, OpenError};
 use kvorum_telemetry::health::Facts;
 use parking_lot::Mutex;
 
+use crate::decide::start_action::{StartAction, choose_action};
+use crate::directory::identity::{DirectoryId, DirectoryOwner, Identity, IdentityFile};
+use crate::error::{DiskError, Error, StartError};
+use crate::flags::{BootstrapFlags, Recover, Source};
+use crate::host::Host;
+use crate::members::initial_members::InitialMembers;
+use crate::members::source;
+use crate::peers::client::full_report;
+use crate::peers::routes;
+use crate::status::local_member::{LocalMember, ServerHooks};
+use crate::status::probes::StartingFacts;
+use crate::steps::convert::{Conversion, Opened};
+use crate::steps::create::BootstrapOutcome;
+use crate::steps::recover::Backup;
+use crate::steps::restore::quorum;
+use crate::steps::{convert, create, join, recover};
+
 /// A pre-recovery backup is deleted at the first start after this time.
 const BACKUP_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Brings a member into its cluster, and reports the member's state before and after that.
-pub struct Founding {
-    local: Arc<LocalMember>,
-    first: FirstStart,
-    /// The code of the last [`Error::Refused`] from [`Founding::identity`].
+pub struct Bootstrapper {
+    pub(crate) local: Arc<LocalMember>,
+    conversion: Arc<Conversion>,
+    flags: BootstrapFlags,
+    /// The code of the last [`Error::Refused`] from [`Bootstrapper::identity`].
     refusal_code: Mutex<Option<ReasonCode>>,
 }
 
-impl Founding {
+impl Bootstrapper {
     /// Reads the member's identity file. The routes can be served from then on.
-    pub fn new(first: FirstStart, data: &DataDir, names: Names) -> Result<Founding, Error> {
-        Self::with_peer_tls(first, data.layout(), names, kvorum_tls::Connector::default())
+    pub fn new(flags: BootstrapFlags, data: &DataDir, names: Names) -> Result<Bootstrapper, Error> {
+        Self::with_peer_tls(flags, data.layout(), names, kvorum_tls::Connector::default())
     }
 
-    /// Like [`Founding::new`], but connects to `https` and `unixs` peers with `tls`.
+    /// Like [`Bootstrapper::new`], but connects to `https` and `unixs` peers with `tls`.
     #[doc(hidden)]
     pub fn with_peer_tls(
-        first: FirstStart,
+        flags: BootstrapFlags,
         data: &Layout,
         names: Names,
         tls: kvorum_tls::Connector,
-    ) -> Result<Founding, Error> {
-        let mut local = LocalMember::at(data, names)?.with_flags(&first);
-        local.http.set_tls(tls);
-        Ok(Founding { local: Arc::new(local), first, refusal_code: Mutex::default() })
+    ) -> Result<Bootstrapper, Error> {
+        Self::on(Host::real(names, tls), flags, data)
+    }
+
+    /// Like [`Bootstrapper::new`], on any host.
+    #[doc(hidden)]
+    pub fn on(host: Host, flags: BootstrapFlags, data: &Layout) -> Result<Bootstrapper, Error> {
+        let local = Arc::new(LocalMember::open(host, data, &flags)?);
+        let conversion = Arc::new(Conversion::new(local.clone()));
+        Ok(Bootstrapper { local, conversion, flags, refusal_code: Mutex::default() })
     }
 
     /// Returns the data directory. If it holds etcd's files, first converts them together with the other members,
@@ -109,7 +75,7 @@ impl Founding {
     /// Fails if the files cannot be read or written.
     #[doc(hidden)]
     pub async fn data_dir(&self, opened: Opened) -> Result<DataDir, OpenError> {
-        convert::finish(&self.local, &self.first, opened).await
+        convert::finish(&self.conversion, &self.flags, opened).await
     }
 
     /// Creates, joins or resumes the cluster and returns the durable identity. Never returns if the data is unusable.
@@ -125,26 +91,29 @@ impl Founding {
     }
 
     async fn establish_identity(&self) -> Result<Identity, StartError> {
-        if self.local.check_release().is_err() {
+        if self.local.directory.check_release().is_err() {
             self.refuse_newer_data().await;
         }
-        let document = self.local.document();
-        let owner = self.local.owner()?;
-        let action = choose_action(document.as_ref(), owner.as_ref(), self.first.state);
+        let document = self.local.directory.document();
+        let owner = self.local.directory.owner()?;
+        let action = choose_action(document.as_ref(), owner.as_ref(), self.flags.state);
         // An ordinary restart changes no file before Raft has read the data, so it needs no scan of its own.
         if !matches!(action, StartAction::Start(_)) {
             self.refuse_newer_data().await;
         }
         match action {
             StartAction::Start(_) => {
-                let name = document.as_ref().map(|document| &document.name);
-                if let Some(reason) = name.and_then(|name| self.first.is_of_another(name)) {
+                if let Some(reason) =
+                    document.and_then(|document| self.flags.find_wrong_owner(&document.name))
+                {
+                    self.stay_out_if_copied().await;
                     self.stay_out(&reason).await;
                 }
-                if !matches!(self.first.source, Source::Listed(_)) {
+                if !matches!(self.flags.source, Source::Listed(_)) {
                     tracing::warn!("discovery flags are ignored since the member has already started");
                 }
                 self.recover().await?;
+                self.stay_out_if_copied().await;
                 self.remove_expired_backup().await;
             }
             StartAction::Quarantine(reason) => self.stay_out(&reason).await,
@@ -152,7 +121,7 @@ impl Founding {
             | StartAction::Finish { .. }
             | StartAction::Join(_)
             | StartAction::Restore { .. }
-                if matches!(self.first.recover, Recover::With(_)) =>
+                if matches!(self.flags.recover, Recover::With(_)) =>
             {
                 let reason = "--kvorum-recover is set, but no member has started on this data directory; \
                               check --data-dir or remove the flag";
@@ -160,37 +129,37 @@ impl Founding {
             }
             StartAction::Restore { document, members } => self.start_restored(&document, &members).await?,
             StartAction::Bootstrap => {
-                let mut initial = source::resolve(&self.local, &self.first).await?;
-                let founded = loop {
-                    // What was half done for the members of before counts for nothing, as after a restart.
+                let mut initial = source::resolve(&self.local, &self.flags).await?;
+                let outcome = loop {
+                    // If the members change, the bootstrap starts over, as it would after a restart.
                     tokio::select! {
                         biased;
-                        founded = new_cluster::bootstrap(&self.local, &self.first, &initial) => break founded?,
-                        other = source::changed(&self.local, &self.first, &initial) => initial = other,
-                        never = source::stay_registered(&self.local, &self.first, &initial) => match never {},
+                        outcome = create::bootstrap(&self.local, &self.flags, &initial) => break outcome?,
+                        other = source::changed(&self.local, &self.flags, &initial) => initial = other,
+                        never = source::stay_registered(&self.local, &self.flags, &initial) => match never {},
                     }
                 };
-                self.enter(founded, &initial).await?;
+                self.enter(outcome, &initial).await?;
             }
             StartAction::Finish { me, plan } => {
-                let begun = InitialMembers::from_plan(&self.first.name, me, &plan);
+                let resumed = InitialMembers::from_plan(&self.flags.name, me, &plan);
                 tokio::select! {
                     biased;
-                    founded = new_cluster::bootstrap(&self.local, &self.first, &begun) => self.enter(founded?, &begun).await?,
-                    other = join::wait_for_other_cluster(&self.local, &self.first, &begun) => {
+                    outcome = create::bootstrap(&self.local, &self.flags, &resumed) => self.enter(outcome?, &resumed).await?,
+                    other = join::wait_for_other_cluster(&self.local, &self.flags, &resumed) => {
                         join::join(&self.local, &other?, None).await?;
                     }
                 }
             }
             StartAction::Join(resume) => {
-                let initial = source::resolve(&self.local, &self.first).await?;
+                let initial = source::resolve(&self.local, &self.flags).await?;
                 join::join(&self.local, &initial, resume).await?;
             }
         }
         // An earlier round may have reported state `safe`, in which the member refuses its peers' handshakes.
         self.local.set_report(ServerState::Starting, "the member is starting", Vec::new());
-        let settled = self.local.document().and_then(|document| document.identity());
-        settled.ok_or_else(|| {
+        let as_member = self.local.directory.document().and_then(|document| document.identity());
+        as_member.ok_or_else(|| {
             StartError::Refused(
                 ReasonCode::DataCorrupt,
                 "bootstrap finished without a member identity".to_owned(),
@@ -199,20 +168,20 @@ impl Founding {
     }
 
     /// The first start after a snapshot restore. With `--force-new-cluster`, the member does not wait for its peers.
-    async fn start_restored(&self, document: &Document, members: &[Member]) -> Result<(), StartError> {
-        if let Some(reason) = self.first.is_of_another(&document.name) {
+    async fn start_restored(&self, document: &IdentityFile, members: &[Member]) -> Result<(), StartError> {
+        if let Some(reason) = self.flags.find_wrong_owner(&document.name) {
             self.stay_out(&reason).await;
         }
-        self.local.create_imported_log()?;
-        if self.first.recover != Recover::Forced {
-            restore::quorum::wait_for_majority(&self.local, document, members).await;
+        self.local.directory.create_imported_log()?;
+        if self.flags.recover != Recover::Forced {
+            quorum::wait_for_majority(&self.local, document, members).await;
         }
-        new_cluster::settle(&self.local)?;
+        self.local.directory.enter_cluster()?;
         self.recover().await
     }
 
-    async fn enter(&self, founded: BootstrapOutcome, initial: &InitialMembers) -> Result<(), StartError> {
-        let BootstrapOutcome::Invited { cluster, epoch, me } = founded else { return Ok(()) };
+    async fn enter(&self, outcome: BootstrapOutcome, initial: &InitialMembers) -> Result<(), StartError> {
+        let BootstrapOutcome::Invited { cluster, epoch, me } = outcome else { return Ok(()) };
         tracing::info!(cluster_id = %cluster, local_member_id = %me, "joining a running cluster that already lists this member");
         join::join_invited(&self.local, initial, cluster, epoch, me).await
     }
@@ -222,12 +191,9 @@ impl Founding {
     /// After a wrong token or a corrupt WAL the member stays up to report it. After an I/O error, such as a full
     /// volume, it exits, and the next start resumes the recovery.
     async fn recover(&self) -> Result<(), StartError> {
-        let (local, recover) = (self.local.clone(), self.first.recover.clone());
-        let recovered = tokio::task::spawn_blocking(move || {
-            recover::carry_out(&local, &recover, Copies::WhereThereIsRoom)
-        })
-        .await;
-        match recovered.unwrap_or_else(|error| Err(StartError::Recovery(io::Error::other(error)))) {
+        let (local, recover) = (self.local.clone(), self.flags.recover.clone());
+        let run = move || recover::run(&local.host, &local.directory, &recover, Backup::IfSpaceAllows);
+        match self.local.host.run_blocking(run).await.map_err(StartError::Recovery).flatten() {
             Err(StartError::Refused(code, reason)) => self.refuse(code, &reason).await,
             Err(StartError::Recovery(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 self.quarantine(&Error::Recovery(error).to_string()).await
@@ -237,11 +203,11 @@ impl Founding {
     }
 
     async fn remove_expired_backup(&self) {
-        if !self.local.original().has_copy() {
+        if !self.local.directory.backups().exist() {
             return;
         }
         self.refuse_newer_data().await;
-        if let Err(error) = self.local.original().drop_copy_after(BACKUP_RETENTION) {
+        if let Err(error) = self.local.directory.backups().remove_older_than(BACKUP_RETENTION) {
             tracing::warn!(%error, "failed to remove the expired pre-recovery backup");
         }
     }
@@ -250,7 +216,7 @@ impl Founding {
     /// which release it needs.
     async fn refuse_newer_data(&self) {
         let local = self.local.clone();
-        let checked = tokio::task::spawn_blocking(move || local.check_formats()).await;
+        let checked = self.local.host.run_blocking(move || local.directory.check_formats()).await;
         if let Ok(Err(StartError::Refused(code, reason))) = checked {
             self.report_refusal(code, &reason).await;
         }
@@ -260,14 +226,14 @@ impl Founding {
     async fn inspect_data(&self) {
         self.refuse_newer_data().await;
         let local = self.local.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || local.inspect_data()).await {
+        if let Err(error) = self.local.host.run_blocking(move || local.directory.inspect_data()).await {
             tracing::error!(%error, "failed to inspect the data directory");
         }
     }
 
     /// Returns whether `--kvorum-hold` is set.
     pub fn is_held(&self) -> bool {
-        self.first.hold
+        self.flags.hold
     }
 
     /// Keeps the member in state `hold`, or in `refused` if a later release wrote its data. Never returns.
@@ -279,7 +245,7 @@ impl Founding {
         std::future::pending::<()>().await;
     }
 
-    /// Keeps the member in state `refused`, with the reason code of the error from [`Founding::identity`].
+    /// Keeps the member in state `refused`, with the reason code of the error from [`Bootstrapper::identity`].
     /// Never returns.
     pub async fn stay_refused(&self, reason: &str) {
         let code = self.refusal_code.lock().unwrap_or(ReasonCode::InvalidConfiguration);
@@ -318,21 +284,24 @@ impl Founding {
     /// Returns the levels that Raft starts with, and the hook that raises `readableSince` in `identity.json`.
     #[doc(hidden)]
     pub fn feature_levels(&self) -> FeatureLevels {
-        let MemberLevels { stored, allowed, .. } = self.local.levels();
+        let MemberLevels { stored, allowed, .. } = self.local.directory.levels();
         let local = self.local.clone();
-        FeatureLevels { stored, allowed, store: Arc::new(move |level| local.store_level(level)) }
+        FeatureLevels { stored, allowed, store: Arc::new(move |level| local.directory.store_level(level)) }
     }
 
     /// Returns the restored data directories that this member has met, and the hook that records more of them.
     #[doc(hidden)]
     pub fn lineage(&self) -> Lineage {
         let local = self.local.clone();
-        let known = local.document().into_iter().flat_map(|document| document.lineage);
+        let known = local.directory.document().into_iter().flat_map(|document| document.lineage);
         Lineage::new(known.map(|owner| (owner.member, owner.nonce.0)).collect(), move |directories| {
-            let lineage =
-                directories.iter().map(|(&member, &id)| Owner { member, nonce: Nonce(id) }).collect();
-            let stored = local.update(|old| ((), old.map(|old| Document { lineage, ..old.clone() })));
-            stored.map_err(error::DiskError::into_io)
+            let lineage = directories
+                .iter()
+                .map(|(&member, &id)| DirectoryOwner { member, nonce: DirectoryId(id) })
+                .collect();
+            let stored =
+                local.directory.update(|old| ((), old.map(|old| IdentityFile { lineage, ..old.clone() })));
+            stored.map_err(DiskError::into_io)
         })
     }
 
@@ -342,38 +311,70 @@ impl Founding {
     /// [`Error::Disk`].
     pub async fn withdraw(&self, reason: &str) -> Result<(), Error> {
         let (local, reason) = (self.local.clone(), reason.to_owned());
-        let noted = tokio::task::spawn_blocking(move || local.withdraw(reason)).await;
-        noted.map_err(|error| Error::Recovery(io::Error::other(error)))?.map_err(Error::Disk)
+        let stored = self.local.host.run_blocking(move || local.directory.withdraw(reason)).await;
+        stored.map_err(Error::Recovery)?.map_err(Error::Disk)
     }
 
-    /// The member no longer runs; its report is bootstrap's own again.
+    /// Durably marks the data directory as a copy. From now on the member accepts no handshakes, and no later start
+    /// runs Raft in this epoch. A recovery makes the copy an independent cluster, and removes the mark.
+    ///
+    /// # Errors
+    /// [`Error::Disk`].
+    #[doc(hidden)]
+    pub async fn mark_as_copy(&self, reason: &str) -> Result<(), Error> {
+        let (local, reason) = (self.local.clone(), reason.to_owned());
+        let stored = self.local.host.run_blocking(move || local.directory.mark_as_copy(reason)).await;
+        stored.map_err(Error::Recovery)?.map_err(Error::Disk)
+    }
+
+    /// Keeps the member in state `safe`, with the reason code `DataCopied`. Never returns.
+    #[doc(hidden)]
+    pub async fn stay_copied(&self, reason: &str) {
+        self.inspect_data().await;
+        self.local.set_failed(ServerState::Safe, ReasonCode::DataCopied, reason, Vec::new());
+        tracing::error!(
+            state = ServerState::Safe.as_str(),
+            reason_code = %ReasonCode::DataCopied,
+            reason,
+            "data directory is a copy and cannot rejoin its cluster. Delete it, or make it an independent cluster \
+             with kvorumctl recover or --force-new-cluster"
+        );
+        std::future::pending().await
+    }
+
+    async fn stay_out_if_copied(&self) {
+        if let Some(reason) = self.local.directory.document().as_ref().and_then(IdentityFile::copy_reason) {
+            self.stay_copied(reason).await;
+        }
+    }
+
+    /// Reports that Raft has stopped.
     pub fn stopped(&self) {
         self.local.set_stopped();
     }
 
-    /// For the peer port: the handshake and `/members`, from the first moment to the last.
+    /// Returns the peer port's routes: the handshake, `/members` and the conversion.
     pub fn peer_routes(&self) -> Router {
-        routes::peer(self.local.clone())
+        routes::peer(self.local.clone()).merge(convert::routes(self.conversion.clone()))
     }
 
-    /// For the client port: `/kvorum/state`, from the first moment to the last.
+    /// Returns the client port's routes: `/kvorum/state` and the bootstrap grant.
     pub fn client_routes(&self) -> Router {
         routes::client(self.local.clone())
     }
 
     /// Returns the source of probe responses until the member runs.
     pub fn facts(&self) -> Arc<dyn Facts> {
-        Arc::new(facts::Starting { local: self.local.clone() })
+        Arc::new(StartingFacts { local: self.local.clone() })
     }
 
-    /// From now on the report and the member list are the running member's. While there is no leader, who is
-    /// missing is looked up now and then, and logged when it changes.
-    pub fn running(&self, running: Running) {
+    /// Reports that Raft is running. While there is no leader, logs which peers are missing.
+    pub fn running(&self, running: ServerHooks) {
         self.local.set_running(running);
-        tokio::spawn(watch_leader(Arc::downgrade(&self.local)));
+        self.local.host.spawn(watch_leader(Arc::downgrade(&self.local)));
     }
 
-    /// The report of this moment, as `/kvorum/state` tells it without asking peers.
+    /// Returns `/kvorum/state` without querying the peers.
     pub fn report(&self) -> MemberState {
         self.local.own_report()
     }
@@ -383,19 +384,16 @@ impl Founding {
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 async fn watch_leader(local: std::sync::Weak<LocalMember>) {
-    let mut said = String::new();
+    let mut logged = String::new();
     loop {
         tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
         let Some(local) = local.upgrade() else { return };
         let leaderless =
             local.standing().is_some_and(|standing| !standing.has_leader() && !standing.is_removed);
-        let summary = if leaderless { local.full_report().await.summary() } else { String::new() };
-        if leaderless && summary != said {
+        let summary = if leaderless { full_report(&local).await.summary() } else { String::new() };
+        if leaderless && summary != logged {
             tracing::warn!(reason = summary, "no leader");
         }
-        said = summary;
+        logged = summary;
     }
 }
-
-#[cfg(test)]
-mod tests;

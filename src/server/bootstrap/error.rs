@@ -19,14 +19,14 @@ pub enum Error {
 
 /// The internal form of [`Error`], in which every refusal has a reason code.
 #[derive(Debug)]
-pub(super) enum StartError {
+pub(crate) enum StartError {
     Refused(ReasonCode, String),
     Disk(DiskError),
     Recovery(io::Error),
 }
 
 impl StartError {
-    pub(super) fn invalid_config(message: String) -> Self {
+    pub(crate) fn invalid_config(message: String) -> Self {
         Self::Refused(ReasonCode::InvalidConfiguration, message)
     }
 }
@@ -56,11 +56,11 @@ pub struct DiskError {
 }
 
 impl DiskError {
-    pub(super) fn new(path: &Path, source: io::Error) -> DiskError {
+    pub(crate) fn new(path: &Path, source: io::Error) -> DiskError {
         DiskError { path: path.to_owned(), source }
     }
 
-    pub(super) fn into_io(self) -> io::Error {
+    pub(crate) fn into_io(self) -> io::Error {
         io::Error::new(self.source.kind(), self)
     }
 }

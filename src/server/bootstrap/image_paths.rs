@@ -2,6 +2,7 @@
 //!
 //! The image of 0.3 started in `/`, and later ones start in `/var/lib/etcd`, as etcd's does. A relative path therefore
 //! names another directory after an upgrade. The server and the restore both look at the two places.
+#![allow(clippy::disallowed_methods, reason = "it inspects the real image, before a member starts")]
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

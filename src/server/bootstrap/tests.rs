@@ -1,31 +1,43 @@
 //! Members meet over real HTTP on loopback.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use kvorum_core::feature::FeatureLevel;
+use kvorum_client::{MemberState, Names, ServerState};
+use kvorum_core::feature::{FeatureLevel, MemberLevels};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
+use kvorum_core::reason::ReasonCode;
 use kvorum_core::recovery::{LogId, Token};
 use kvorum_core::types::{LogIndex, MemberId, Release, Term};
+use kvorum_storage::DataDir;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use super::identity::{Document, Pending};
-use super::*;
+use crate::bootstrapper::Bootstrapper;
+use crate::decide::handshake::{Handshake, HandshakeResponse, Purpose};
+use crate::directory::identity::{Identity, IdentityFile, PendingRecovery};
+use crate::error::Error;
+use crate::flags::{BootstrapFlags, ClusterState, Recover, Source};
+use crate::offline::directory::{OfflineDirectory, OfflineError};
+use crate::peers::client::ask_members;
+use crate::peers::client::full_report;
+use crate::status::local_member::ServerHooks;
+use crate::status::report::MemberStatus;
 
 const LONG: Duration = Duration::from_secs(20);
 
 /// A member's program on its disk and port; the port stays its own while it is stopped.
 struct Program {
-    founding: Arc<Founding>,
+    founding: Arc<Bootstrapper>,
     port: JoinHandle<()>,
     _data: DataDir,
 }
 
 struct Machine {
-    first: FirstStart,
+    first: BootstrapFlags,
     folder: TempDir,
     listener: std::net::TcpListener,
 }
@@ -33,8 +45,9 @@ struct Machine {
 impl Machine {
     async fn start(&self) -> Program {
         let data = DataDir::open(self.folder.path(), None).expect("the data folder opens");
-        let founding =
-            Arc::new(Founding::new(self.first.clone(), &data, Names::default()).expect("the disk is read"));
+        let founding = Arc::new(
+            Bootstrapper::new(self.first.clone(), &data, Names::default()).expect("the disk is read"),
+        );
         let listener = self.listener.try_clone().expect("the port is ours");
         let routes: Router = founding.peer_routes().merge(founding.client_routes());
         let listener = TcpListener::from_std(listener).expect("the port is ours");
@@ -62,8 +75,8 @@ impl Program {
 
     /// Pretends that the member runs, without a leader.
     fn run(&self, members: Vec<Member>) {
-        let standing = Box::new(Standing::default);
-        self.founding.running(Running { standing, members: Box::new(move || members.clone()) });
+        let standing = Box::new(MemberStatus::default);
+        self.founding.running(ServerHooks { standing, members: Box::new(move || members.clone()) });
     }
 }
 
@@ -83,7 +96,7 @@ fn machines(count: usize) -> Vec<Machine> {
         .collect();
     let text: Vec<String> = urls.iter().enumerate().map(|(n, url)| format!("infra{n}={url}")).collect();
     let machine = |(n, listener): (usize, std::net::TcpListener)| Machine {
-        first: FirstStart {
+        first: BootstrapFlags {
             name: format!("infra{n}"),
             state: ClusterState::New,
             token: "etcd-cluster-1".to_owned(),
@@ -107,7 +120,7 @@ fn machines(count: usize) -> Vec<Machine> {
 async fn until(program: &Program, wanted: impl Fn(&MemberState) -> bool) -> MemberState {
     let look = async {
         loop {
-            let report = program.founding.local.full_report().await;
+            let report = full_report(&program.founding.local).await;
             if wanted(&report) {
                 return report;
             }
@@ -213,8 +226,8 @@ async fn a_member_that_was_rejected_earlier_accepts_handshakes_once_it_has_boots
     let local = &program.founding.local;
     local.set_failed(ServerState::Safe, ReasonCode::DataLost, "rejected by the old cluster", Vec::new());
     let me = program.identity().await.me;
-    let hello = handshake::Hello::new(&local.document().unwrap(), MemberId(1), handshake::Purpose::Found);
-    assert_eq!(local.answer(&hello).unwrap(), handshake::Answer::OtherMember { member: me });
+    let hello = Handshake::new(&local.directory.document().unwrap(), MemberId(1), Purpose::Bootstrap);
+    assert_eq!(local.respond(&hello).unwrap(), HandshakeResponse::OtherMember { member: me });
 }
 
 #[tokio::test]
@@ -251,7 +264,7 @@ async fn met(machines: &mut [Machine]) -> (Vec<Program>, Vec<JoinHandle<Result<I
 }
 
 fn grant(program: &Program) {
-    let disk = program.founding.local.document().expect("it has begun").nonce.to_string();
+    let disk = program.founding.local.directory.document().expect("it has begun").nonce.to_string();
     program.founding.local.grant(&disk).expect("it awaits leave");
 }
 
@@ -290,8 +303,8 @@ async fn a_founder_that_is_started_again_with_existing_is_a_founder_all_the_same
     let again = machines[2].start().await;
     let identity = again.identity().await;
     assert_eq!((identity.cluster, identity.founders), (formed.cluster, formed.founders));
-    let noted = first.local.document().expect("it has formed");
-    let nonce = again.founding.local.document().expect("it has formed").nonce;
+    let noted = first.local.directory.document().expect("it has formed");
+    let nonce = again.founding.local.directory.document().expect("it has formed").nonce;
     assert_eq!(noted.seen(identity.me).map(|seen| seen.nonce), Some(nonce), "it is the disk that was met");
 }
 
@@ -354,14 +367,14 @@ async fn begun_anew() -> Machine {
     let machine = machines(1).remove(0);
     let program = machine.start().await;
     program.identity().await;
-    let begin = |document: Option<&Document>| {
+    let begin = |document: Option<&IdentityFile>| {
         let document = document.expect("it has formed").clone();
         let epoch = document.epoch.next("7f3c".parse().expect("a name"));
         let last = LogId { term: Term(3), index: LogIndex(9) };
         let token = Token { epoch, member: document.me, disk: document.nonce.0, last, bump: 0 };
-        ((), Some(Document { recovery: Some(Pending { token, term: 4 }), ..document }))
+        ((), Some(IdentityFile { recovery: Some(PendingRecovery { token, term: 4 }), ..document }))
     };
-    program.founding.local.update(begin).expect("the disk takes it");
+    program.founding.local.directory.update(begin).expect("the disk takes it");
     program.port.abort();
     machine
 }
@@ -443,7 +456,7 @@ async fn of_a_disk_that_needs_a_later_release_nothing_else_is_read_and_nothing_i
         stays.abort();
         program.port.abort();
     }
-    match Offline::open(machine.folder.path(), None) {
+    match OfflineDirectory::open(machine.folder.path(), None) {
         Err(OfflineError::Read(Error::Refused(why))) => assert!(why.contains("needs kvorum 99.1"), "{why}"),
         opened => panic!("it is opened, or fails otherwise: {:?}", opened.err()),
     }
@@ -456,17 +469,17 @@ async fn the_stored_level_is_durable_and_never_goes_down() {
     let program = machine.start().await;
     let levels = program.founding.feature_levels();
     assert_eq!((levels.stored, levels.allowed), (FeatureLevel::BASE, FeatureLevel::LATEST));
-    let stale = program.founding.local.document();
+    let stale = program.founding.local.directory.document();
     (levels.store)(FeatureLevel(1)).unwrap();
     (levels.store)(FeatureLevel::BASE).unwrap();
-    program.founding.local.update(|_| ((), stale)).unwrap();
+    program.founding.local.directory.update(|_| ((), stale)).unwrap();
     assert!((levels.store)(FeatureLevel(FeatureLevel::LATEST.0 + 1)).is_err());
     program.port.abort();
     drop(program);
 
     machine.first.max_feature_level = FeatureLevel::BASE;
     let program = machine.start().await;
-    assert_eq!(program.founding.local.document().unwrap().readable_since.to_string(), "0.2");
+    assert_eq!(program.founding.local.directory.document().unwrap().readable_since.to_string(), "0.2");
     let expected = MemberLevels {
         stored: FeatureLevel(1),
         allowed: FeatureLevel::BASE,
@@ -474,9 +487,9 @@ async fn the_stored_level_is_durable_and_never_goes_down() {
     };
     let starting = program.founding.report();
     assert_eq!((starting.member_levels, starting.feature_level), (expected, None));
-    let standing = Box::new(|| Standing { feature_level: FeatureLevel(1), ..Standing::default() });
-    program.founding.running(Running { standing, members: Box::new(Vec::new) });
-    let running = program.founding.local.full_report().await;
+    let standing = Box::new(|| MemberStatus { feature_level: FeatureLevel(1), ..MemberStatus::default() });
+    program.founding.running(ServerHooks { standing, members: Box::new(Vec::new) });
+    let running = full_report(&program.founding.local).await;
     assert_eq!((running.member_levels, running.feature_level), (expected, Some(FeatureLevel(1))));
 }
 
@@ -516,7 +529,7 @@ async fn a_newer_wal_is_refused_and_left_unchanged() {
         }
         std::fs::write(directory.join("member/wal/0000000000000001.log"), header).unwrap();
         let before = files_in(directory);
-        let offline = Offline::open(directory, None).err();
+        let offline = OfflineDirectory::open(directory, None).err();
         assert!(matches!(offline, Some(OfflineError::Read(Error::Refused(_)))), "{case}: {offline:?}");
 
         let program = machine.start().await;
@@ -540,4 +553,31 @@ async fn a_newer_wal_is_refused_and_left_unchanged() {
         assert!(!task.is_finished(), "{case}");
         assert_eq!(files_in(directory), before, "{case}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_stays_out_with_intact_data_and_serves_no_peer() {
+    let machine = machines(1).remove(0);
+    let program = machine.start().await;
+    program.run(program.identity().await.founders.unwrap());
+    let (local, url) = (program.founding.local.clone(), &machine.first.advertise_peer[0]);
+    assert!(ask_members(&local, url).await.is_ok());
+    program.founding.mark_as_copy("its twin runs").await.unwrap();
+    assert_eq!(ask_members(&local, url).await.err().unwrap(), "its data directory is a copy");
+    let hello = Handshake::new(&local.directory.document().unwrap(), MemberId(1), Purpose::Join);
+    assert!(matches!(local.respond(&hello).unwrap(), HandshakeResponse::NotReady { .. }));
+    program.port.abort();
+    drop(program);
+
+    let program = machine.start().await;
+    let founding = program.founding.clone();
+    let stays = tokio::spawn(async move { founding.identity().await });
+    let report = until(&program, |report| report.state == ServerState::Safe).await;
+    assert_eq!((report.reason_code, report.reason.as_str()), (Some(ReasonCode::DataCopied), "its twin runs"));
+    assert!(report.position.is_whole() && report.position.copied && !stays.is_finished());
+
+    // Corruption outranks the mark, because no recovery may clear it.
+    program.founding.withdraw("its hash differs").await.unwrap();
+    program.founding.mark_as_copy("its twin runs").await.unwrap();
+    assert_eq!(program.founding.local.directory.inspect_data().checksum, "its hash differs");
 }

@@ -1,20 +1,25 @@
-//! The founding handshake, pure: what a member answers to another, and what it makes of the answers.
+//! The bootstrap handshake: how a member responds to a peer, and what it decides from the responses. Does no I/O.
 //!
-//! What always holds:
-//! 1. A member notes durably whom it met, with the nonce of that member's disk, before it answers.
-//! 2. When a member forms the cluster, all members have noted each other, every pair both ways and with the
-//!    same nonces and names: each answer tells whom its sender has met. A round of answers counts only if the
-//!    member's own notes are the same when it forms as when the round began.
-//! 3. A member that hears from a formed one that it was noted there (same nonce) forms as well: by 2 it is one
-//!    of those who met. It takes over that one's notes, so that all who have formed hold the same.
-//! 4. A member whose disk was wiped has another nonce. Whoever has formed says so, and it stays out.
-//! 5. Whoever has not formed takes the new disk in place of the old one, which never comes back: a disk may die
-//!    before the formation. Since forming takes the word of everybody, that helps only while all others are
-//!    unformed. It is refused once a majority of the disks is new since all had met: they may have formed
-//!    a cluster, written to it, and been lost, and nobody would be left to tell.
+//! # Invariants
 //!
-//! So no two clusters are formed while a disk of the first is left; and where only disks that have formed are
-//! lost, they were too few to have taken a write.
+//! An empty data directory never creates a second cluster while a directory of the first is left. A member ID that
+//! has taken part in an election never starts from another directory.
+//!
+//! 1. A member durably records a peer's data directory ID before it responds to that peer.
+//! 2. A member creates the cluster only if every pair of initial members has recorded each other, with the same IDs
+//!    and names. Each response lists its sender's records. A round of responses counts only if the member's own
+//!    records have not changed during it.
+//! 3. A member also starts if a peer has created the cluster with this member's directory. It adopts that peer's
+//!    records, so all initial members store the same ones.
+//! 4. A wiped directory has a new ID. Any member of the created cluster rejects it.
+//! 5. Before the cluster exists, a new directory may replace a lost one, which is then never accepted again. That ends
+//!    once a majority has been replaced since all members first met. That majority may have created a cluster and
+//!    acknowledged writes, and no directory would be left to show it.
+//! 6. A joining member starts only after a majority of the started voters has recorded its directory, so a second
+//!    directory for the same ID meets at least one voter that rejects it.
+//!
+//! For example, `a`, `b` and `c` have met, and `a` and `b` have created the cluster and accepted a write. If `a` is
+//! wiped, `b` rejects it (4), and `a` waits if `b` is down (2). If both are wiped, `c` rejects the second one (5).
 
 use std::collections::BTreeMap;
 
@@ -24,35 +29,37 @@ use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
-use super::identity::{Document, Formation, Nonce, Plan, Planned, Seen, Stage, hex};
-use super::restore::{self, snapshot_of};
+use crate::directory::identity::{
+    BootstrapPlan, DirectoryId, IdentityFile, InitialMember, InitialState, PeerRecord, Stage, hex,
+    snapshot_of,
+};
 
-/// What a member tells another of itself.
+/// A member's request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Hello {
+pub(crate) struct Handshake {
     #[serde(with = "hex")]
     pub cluster: ClusterId,
     #[serde(with = "hex")]
     pub from: MemberId,
     #[serde(with = "hex")]
-    pub nonce: Nonce,
+    pub nonce: DirectoryId,
     pub name: String,
     pub peer_urls: Vec<String>,
-    /// Whom the sender believes to be here.
+    /// The member that the sender expects at this URL.
     #[serde(with = "hex")]
     pub to: MemberId,
     pub purpose: Purpose,
-    /// The life of the cluster that the sender belongs to or joins; one who founds knows of none.
+    /// The epoch that the sender belongs to or is joining.
     #[serde(default)]
     pub epoch: Epoch,
 }
 
-impl Hello {
-    /// Returns a handshake without peer URLs, which only [`Purpose::Found`] needs.
-    pub(super) fn new(mine: &Document, to: MemberId, purpose: Purpose) -> Hello {
+impl Handshake {
+    /// Returns a handshake without peer URLs, which only [`Purpose::Bootstrap`] needs.
+    pub(crate) fn new(mine: &IdentityFile, to: MemberId, purpose: Purpose) -> Handshake {
         let (name, epoch) = (mine.name.clone(), mine.epoch.clone());
-        Hello {
+        Handshake {
             cluster: mine.cluster,
             from: mine.me,
             nonce: mine.nonce,
@@ -67,29 +74,32 @@ impl Hello {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Purpose {
-    Found,
-    /// The cluster's list holds me as never started.
+pub(crate) enum Purpose {
+    /// The sender is an initial member of a new cluster.
+    #[serde(rename = "found")]
+    Bootstrap,
+    /// The cluster lists the sender as a member that has never started.
     Join,
     /// The sender was restored from the snapshot that its epoch names.
     Restore,
 }
 
-/// What the other one answers.
+/// The peer's response. Its JSON is part of the peer protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "camelCase")]
-pub(super) enum Answer {
-    /// You are durably noted; nothing is formed here yet.
-    Noted {
+pub(crate) enum HandshakeResponse {
+    /// The peer has durably recorded the sender, and has not created the cluster yet.
+    #[serde(rename = "noted")]
+    Recorded {
         #[serde(with = "hex")]
-        nonce: Nonce,
+        nonce: DirectoryId,
         name: String,
-        /// Everybody whom the sender has noted.
-        seen: Vec<Seen>,
+        /// All of the peer's records.
+        seen: Vec<PeerRecord>,
     },
-    /// The cluster is formed, on these disks, and you are one of its founders with this very disk.
-    Formed { founders: Vec<Member>, disks: Vec<Seen> },
-    /// The cluster is formed; its list holds a member with your URLs that has never started.
+    /// The cluster was created on these directories, and the sender's is one of them.
+    Formed { founders: Vec<Member>, disks: Vec<PeerRecord> },
+    /// The cluster exists, and lists a member with the sender's URLs that has never started.
     Invited {
         #[serde(with = "hex")]
         cluster: ClusterId,
@@ -98,43 +108,44 @@ pub(super) enum Answer {
         #[serde(default)]
         epoch: Epoch,
     },
-    /// The cluster was recovered, and you join the one before or another.
+    /// The peer is in another epoch.
     OtherEpoch { epoch: Epoch },
-    /// You are durably noted as joining.
-    Welcome,
-    /// You were met before, with another disk.
+    /// The peer has durably recorded a joining or restored sender.
+    #[serde(rename = "welcome")]
+    Accepted,
+    /// The peer knows the sender by another data directory.
     SeenBefore { formed: bool },
-    /// The cluster is formed without you.
+    /// The peer's cluster does not list the sender.
     NotListed {
         #[serde(with = "hex")]
         cluster: ClusterId,
     },
-    /// Another cluster is to be founded here.
+    /// The peer is bootstrapping a different cluster.
     OtherPlan { plan: String },
-    /// The member here is not the one you look for.
+    /// A different member listens at this URL.
     OtherMember {
         #[serde(with = "hex")]
         member: MemberId,
     },
-    /// Cannot say yet.
+    /// The peer cannot respond yet. The sender retries.
     NotReady { because: String },
 }
 
-/// What came back from a peer.
+/// The result of one handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
-    Said(Answer),
-    /// No answer, and why.
-    Silence(String),
+pub(crate) enum Reply {
+    Received(HandshakeResponse),
+    /// The connection error or timeout.
+    Unreachable(String),
 }
 
-/// What a founding member does next.
+/// What a bootstrapping or joining member does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// Everybody has met: begin, if the notes are still the same.
-    Form(Formation),
-    /// The cluster exists and knows this disk: begin as it did.
-    Follow(Formation),
+pub(crate) enum Decision {
+    /// All members have met. Create the cluster, unless the records have changed meanwhile.
+    Create(InitialState),
+    /// The cluster was created with this directory. Start with the same initial state.
+    Follow(InitialState),
     /// A cluster is running and waits for a member at these URLs.
     Join {
         cluster: ClusterId,
@@ -143,54 +154,66 @@ pub(super) enum Verdict {
     },
     /// Two members have the same name. The message says which.
     DuplicateName(String),
-    /// Nothing may be founded; who says so, and why.
-    StayOut(Vec<Missing>),
-    Wait(Vec<Missing>),
+    /// These peers reject this directory.
+    Rejected(Vec<Blocker>),
+    Wait(Vec<Blocker>),
 }
 
-/// A peer that stands between this member and its cluster.
+/// A peer that keeps this member from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Missing {
+pub(crate) struct Blocker {
     pub member: MemberId,
     pub because: String,
 }
 
-/// What a member answers to `hello`, and what it writes down before it does.
-/// `live` is the member list where the cluster runs.
-pub(super) fn answer(mine: &Document, live: Option<&[Member]>, hello: &Hello) -> (Answer, Option<Document>) {
+/// Returns the response to `hello`, and the identity to store before it is sent. `live` is the member list, if Raft is
+/// running.
+pub(crate) fn respond(
+    mine: &IdentityFile,
+    live: Option<&[Member]>,
+    hello: &Handshake,
+) -> (HandshakeResponse, Option<IdentityFile>) {
+    if mine.is_copy {
+        return (not_ready("its data directory is a copy"), None);
+    }
     if hello.to != mine.me && hello.cluster == mine.cluster {
-        return (Answer::OtherMember { member: mine.me }, None);
+        return (HandshakeResponse::OtherMember { member: mine.me }, None);
     }
     match (&mine.stage, hello.purpose) {
-        (_, Purpose::Restore) => restore::quorum::respond(mine, live, hello),
-        (Stage::Restored { .. }, Purpose::Found) => (Answer::OtherEpoch { epoch: mine.epoch.clone() }, None),
+        (_, Purpose::Restore) => respond_to_restored(mine, live, hello),
+        (Stage::Restored { .. }, Purpose::Bootstrap) => {
+            (HandshakeResponse::OtherEpoch { epoch: mine.epoch.clone() }, None)
+        }
         (Stage::Discovering { .. }, _) => {
             (not_ready("waiting for the discovery service to list all members"), None)
         }
         (Stage::Joining, _) => (not_ready("waiting to join a running cluster"), None),
-        (Stage::Founding { .. } | Stage::Restored { .. }, Purpose::Join) => {
+        (Stage::Bootstrapping { .. } | Stage::Restored { .. }, Purpose::Join) => {
             (not_ready("its cluster is not bootstrapped yet"), None)
         }
-        (Stage::Founding { plan }, Purpose::Found) if hello.cluster != mine.cluster => {
-            (Answer::OtherPlan { plan: plan.to_string() }, None)
+        (Stage::Bootstrapping { plan }, Purpose::Bootstrap) if hello.cluster != mine.cluster => {
+            (HandshakeResponse::OtherPlan { plan: plan.to_string() }, None)
         }
-        (Stage::Founding { plan }, Purpose::Found) => answer_founder(mine, plan, hello),
-        (Stage::Member { founders }, Purpose::Found) => {
+        (Stage::Bootstrapping { plan }, Purpose::Bootstrap) => respond_while_bootstrapping(mine, plan, hello),
+        (Stage::Member { founders }, Purpose::Bootstrap) => {
             let founders = founders.as_deref().unwrap_or_default();
-            (answer_from_cluster(mine, founders, live, hello), None)
+            (respond_from_cluster(mine, founders, live, hello), None)
         }
-        (Stage::Member { .. }, Purpose::Join) => answer_joining(mine, live, hello),
+        (Stage::Member { .. }, Purpose::Join) => respond_to_joiner(mine, live, hello),
     }
 }
 
-fn not_ready(because: &str) -> Answer {
-    Answer::NotReady { because: because.to_owned() }
+fn not_ready(because: &str) -> HandshakeResponse {
+    HandshakeResponse::NotReady { because: because.to_owned() }
 }
 
-/// Nothing is formed here. The one place that decides whether a disk that was wiped before the cluster was
-/// formed may come back.
-fn answer_founder(mine: &Document, plan: &Plan, hello: &Hello) -> (Answer, Option<Document>) {
-    let noted = |document: &Document| Answer::Noted {
+/// Applies rules 1 and 5.
+fn respond_while_bootstrapping(
+    mine: &IdentityFile,
+    plan: &BootstrapPlan,
+    hello: &Handshake,
+) -> (HandshakeResponse, Option<IdentityFile>) {
+    let noted = |document: &IdentityFile| HandshakeResponse::Recorded {
         nonce: document.nonce,
         name: document.name.clone(),
         seen: document.seen.clone(),
@@ -201,40 +224,44 @@ fn answer_founder(mine: &Document, plan: &Plan, hello: &Hello) -> (Answer, Optio
             let document = rename(mine, hello);
             (noted(&document), Some(document))
         }
-        // A word of a disk that is gone, come late.
-        Some(seen) if seen.replaced.contains(&hello.nonce) => (Answer::SeenBefore { formed: false }, None),
-        Some(_) if !may_replace(mine, plan, hello.from) => (Answer::SeenBefore { formed: false }, None),
+        // A delayed request from a directory that has been replaced.
+        Some(seen) if seen.replaced.contains(&hello.nonce) => {
+            (HandshakeResponse::SeenBefore { formed: false }, None)
+        }
+        Some(_) if !may_replace(mine, plan, hello.from) => {
+            (HandshakeResponse::SeenBefore { formed: false }, None)
+        }
         Some(_) => {
             let document = replace(mine, hello, has_met_all(mine, plan));
             (noted(&document), Some(document))
         }
         None => {
-            let document = note(mine, hello);
+            let document = record_peer(mine, hello);
             (noted(&document), Some(document))
         }
     }
 }
 
-fn has_met_all(mine: &Document, plan: &Plan) -> bool {
+fn has_met_all(mine: &IdentityFile, plan: &BootstrapPlan) -> bool {
     plan.others(mine.me).all(|planned| mine.seen(planned.id).is_some())
 }
 
-/// Whether a new disk may take the place of the one that was noted, as far as this unformed member can tell.
-fn may_replace(mine: &Document, plan: &Plan, from: MemberId) -> bool {
-    let is_late = |seen: &&Seen| seen.member == from || seen.is_late;
+/// Returns whether a new directory may replace the recorded one (rule 5).
+fn may_replace(mine: &IdentityFile, plan: &BootstrapPlan, from: MemberId) -> bool {
+    let is_late = |seen: &&PeerRecord| seen.member == from || seen.is_late;
     let late = plan.others(mine.me).filter_map(|planned| mine.seen(planned.id)).filter(is_late).count();
-    // Forming takes this member's note of everybody: nobody can have formed before it was complete.
+    // No peer can have created the cluster before this member's records were complete.
     !has_met_all(mine, plan) || late < plan.members.len() / 2 + 1
 }
 
-pub(super) fn note(mine: &Document, hello: &Hello) -> Document {
+fn record_peer(mine: &IdentityFile, hello: &Handshake) -> IdentityFile {
     let mut document = mine.clone();
-    document.seen.push(Seen::first(hello.from, hello.nonce, &hello.name));
+    document.seen.push(PeerRecord::first(hello.from, hello.nonce, &hello.name));
     document
 }
 
-/// Notes that a member has another name since it was met, on the same disk.
-fn rename(mine: &Document, hello: &Hello) -> Document {
+/// Records a peer's new name for the same directory.
+fn rename(mine: &IdentityFile, hello: &Handshake) -> IdentityFile {
     let mut document = mine.clone();
     for seen in document.seen.iter_mut().filter(|seen| seen.member == hello.from) {
         seen.name.clone_from(&hello.name);
@@ -243,8 +270,8 @@ fn rename(mine: &Document, hello: &Hello) -> Document {
     document
 }
 
-/// Notes a new disk of a member that was met with another one.
-fn replace(mine: &Document, hello: &Hello, is_late: bool) -> Document {
+/// Records a peer's new directory in place of its earlier one.
+fn replace(mine: &IdentityFile, hello: &Handshake, is_late: bool) -> IdentityFile {
     let mut document = mine.clone();
     for seen in document.seen.iter_mut().filter(|seen| seen.member == hello.from) {
         seen.replaced.push(seen.nonce);
@@ -255,22 +282,21 @@ fn replace(mine: &Document, hello: &Hello, is_late: bool) -> Document {
     document
 }
 
-/// The cluster exists: founders that were here at its founding belong to it, others only when they are listed
-/// as never started.
-fn answer_from_cluster(
-    mine: &Document,
+/// Applies rules 3 and 4. Any other sender is invited only if it is listed as never started.
+fn respond_from_cluster(
+    mine: &IdentityFile,
     founders: &[Member],
     live: Option<&[Member]>,
-    hello: &Hello,
-) -> Answer {
+    hello: &Handshake,
+) -> HandshakeResponse {
     let same_disk = mine.seen(hello.from).is_some_and(|seen| seen.nonce == hello.nonce);
-    // A founder that a recovery has left behind belongs to nothing any more.
+    // A recovery removes all other members.
     let is_first_life = mine.epoch == Epoch::default();
-    // Nor does one that was removed since. An empty list is one that has yet to be read from the log.
+    // The list is empty until it has been read from the log.
     let is_listed = |live: &[Member]| live.is_empty() || live.iter().any(|member| member.id == hello.from);
     let belongs = is_first_life && live.is_none_or(is_listed);
     if hello.cluster == mine.cluster && same_disk && belongs && !founders.is_empty() {
-        return Answer::Formed { founders: founders.to_vec(), disks: mine.disks() };
+        return HandshakeResponse::Formed { founders: founders.to_vec(), disks: mine.disks() };
     }
     let Some(live) = live else { return not_ready("restarting as a member of a cluster") };
     let same_urls = |member: &&Member| {
@@ -280,7 +306,7 @@ fn answer_from_cluster(
     };
     match live.iter().find(same_urls) {
         Some(member) if !member.has_started() && mine.seen(member.id).is_none() => {
-            Answer::Invited { cluster: mine.cluster, member: member.id, epoch: mine.epoch.clone() }
+            HandshakeResponse::Invited { cluster: mine.cluster, member: member.id, epoch: mine.epoch.clone() }
         }
         // This initial member has never run, so it can still be restored.
         Some(member)
@@ -288,155 +314,206 @@ fn answer_from_cluster(
                 && member.client_urls.is_empty()
                 && mine.seen(member.id).is_none() =>
         {
-            Answer::OtherEpoch { epoch: mine.epoch.clone() }
+            HandshakeResponse::OtherEpoch { epoch: mine.epoch.clone() }
         }
-        Some(_) => Answer::SeenBefore { formed: true },
-        None => Answer::NotListed { cluster: mine.cluster },
+        Some(_) => HandshakeResponse::SeenBefore { formed: true },
+        None => HandshakeResponse::NotListed { cluster: mine.cluster },
     }
 }
 
-fn answer_joining(mine: &Document, live: Option<&[Member]>, hello: &Hello) -> (Answer, Option<Document>) {
+fn respond_to_joiner(
+    mine: &IdentityFile,
+    live: Option<&[Member]>,
+    hello: &Handshake,
+) -> (HandshakeResponse, Option<IdentityFile>) {
     if hello.cluster != mine.cluster {
-        return (Answer::NotListed { cluster: mine.cluster }, None);
+        return (HandshakeResponse::NotListed { cluster: mine.cluster }, None);
     }
     if hello.epoch != mine.epoch {
-        return (Answer::OtherEpoch { epoch: mine.epoch.clone() }, None);
+        return (HandshakeResponse::OtherEpoch { epoch: mine.epoch.clone() }, None);
     }
     let Some(live) = live else { return (not_ready("starting"), None) };
     let Some(member) = live.iter().find(|member| member.id == hello.from) else {
-        return (Answer::NotListed { cluster: mine.cluster }, None);
+        return (HandshakeResponse::NotListed { cluster: mine.cluster }, None);
     };
     match mine.seen(hello.from) {
-        Some(seen) if seen.nonce == hello.nonce => (Answer::Welcome, None),
-        Some(_) => (Answer::SeenBefore { formed: true }, None),
-        None if member.has_started() => (Answer::SeenBefore { formed: true }, None),
-        None => (Answer::Welcome, Some(note(mine, hello))),
+        Some(seen) if seen.nonce == hello.nonce => (HandshakeResponse::Accepted, None),
+        Some(_) => (HandshakeResponse::SeenBefore { formed: true }, None),
+        None if member.has_started() => (HandshakeResponse::SeenBefore { formed: true }, None),
+        None => (HandshakeResponse::Accepted, Some(record_peer(mine, hello))),
     }
 }
 
-/// What this member writes down of an answer, before it draws conclusions from it.
-pub(super) fn learn(mine: &Document, from: MemberId, answer: &Answer) -> Option<Document> {
+/// Returns the response to a restored peer, and the identity to store first. `live` is the running member list.
+fn respond_to_restored(
+    mine: &IdentityFile,
+    live: Option<&[Member]>,
+    hello: &Handshake,
+) -> (HandshakeResponse, Option<IdentityFile>) {
+    if hello.epoch != mine.epoch {
+        return (HandshakeResponse::OtherEpoch { epoch: mine.epoch.clone() }, None);
+    }
+    let members = match (&mine.stage, live) {
+        (Stage::Restored { members }, _) => members,
+        (_, Some(live @ [_, ..])) => live,
+        _ => return (HandshakeResponse::NotReady { because: "starting".to_owned() }, None),
+    };
+    let listed = members.iter().find(|member| member.id == hello.from && hello.cluster == mine.cluster);
+    match (listed, mine.seen(hello.from)) {
+        (None, _) => (HandshakeResponse::NotListed { cluster: mine.cluster }, None),
+        (Some(_), Some(seen)) if seen.nonce == hello.nonce => (HandshakeResponse::Accepted, None),
+        // A member that has published client URLs has run before.
+        (Some(member), None) if member.client_urls.is_empty() => {
+            (HandshakeResponse::Accepted, Some(record_peer(mine, hello)))
+        }
+        (Some(_), _) => (HandshakeResponse::SeenBefore { formed: true }, None),
+    }
+}
+
+/// Returns the identity to store after a response, before deciding on it.
+pub(crate) fn record_response(
+    mine: &IdentityFile,
+    from: MemberId,
+    answer: &HandshakeResponse,
+) -> Option<IdentityFile> {
     match answer {
-        Answer::Noted { nonce, name, .. } if mine.seen(from).is_none() => {
+        HandshakeResponse::Recorded { nonce, name, .. } if mine.seen(from).is_none() => {
             let mut document = mine.clone();
-            document.seen.push(Seen::first(from, *nonce, name));
+            document.seen.push(PeerRecord::first(from, *nonce, name));
             Some(document)
         }
         _ => None,
     }
 }
 
-/// What a founding member makes of all it heard, the newest word of each.
-pub(super) fn judge(mine: &Document, plan: &Plan, heard: &BTreeMap<MemberId, Heard>) -> Verdict {
-    for said in heard.values() {
-        match said {
-            Heard::Said(Answer::Formed { founders, disks }) => {
-                return Verdict::Follow(Formation { founders: founders.clone(), disks: disks.clone() });
+/// Decides an initial member's next step from each peer's latest reply.
+pub(crate) fn decide(
+    mine: &IdentityFile,
+    plan: &BootstrapPlan,
+    replies: &BTreeMap<MemberId, Reply>,
+) -> Decision {
+    for reply in replies.values() {
+        match reply {
+            Reply::Received(HandshakeResponse::Formed { founders, disks }) => {
+                return Decision::Follow(InitialState { founders: founders.clone(), disks: disks.clone() });
             }
-            Heard::Said(Answer::Invited { cluster, member, epoch }) => {
-                return Verdict::Join { cluster: *cluster, epoch: epoch.clone(), me: *member };
+            Reply::Received(HandshakeResponse::Invited { cluster, member, epoch }) => {
+                return Decision::Join { cluster: *cluster, epoch: epoch.clone(), me: *member };
             }
             _ => {}
         }
     }
-    if let Some(why) = same_name(mine, plan, heard) {
-        return Verdict::DuplicateName(why);
+    if let Some(why) = find_duplicate_name(mine, plan, replies) {
+        return Decision::DuplicateName(why);
     }
-    let everybody: Vec<MemberId> = plan.members.iter().map(|member| member.id).collect();
-    let missing: Vec<(Missing, bool)> = plan
+    let all_members: Vec<MemberId> = plan.members.iter().map(|member| member.id).collect();
+    let missing: Vec<(Blocker, bool)> = plan
         .others(mine.me)
         .filter_map(|peer| {
-            let (because, forbids) = objection(mine, peer.id, heard.get(&peer.id), &everybody)?;
-            Some((Missing { member: peer.id, because }, forbids))
+            let (because, forbids) = find_objection(mine, peer.id, replies.get(&peer.id), &all_members)?;
+            Some((Blocker { member: peer.id, because }, forbids))
         })
         .collect();
     let forbidden = missing.iter().any(|(_, forbids)| *forbids);
-    let missing: Vec<Missing> = missing.into_iter().map(|(missing, _)| missing).collect();
+    let missing: Vec<Blocker> = missing.into_iter().map(|(missing, _)| missing).collect();
     match missing.is_empty() {
-        true => Verdict::Form(Formation { founders: founders(mine, plan), disks: mine.disks() }),
-        false if forbidden => Verdict::StayOut(missing),
-        false => Verdict::Wait(missing),
+        true => Decision::Create(InitialState { founders: founders(mine, plan), disks: mine.disks() }),
+        false if forbidden => Decision::Rejected(missing),
+        false => Decision::Wait(missing),
     }
 }
 
-/// Two members with one name, by what they say now: what was noted of them may have been mended since.
-fn same_name(mine: &Document, plan: &Plan, heard: &BTreeMap<MemberId, Heard>) -> Option<String> {
+/// Compares the names in the replies, because a recorded name may have been corrected since.
+fn find_duplicate_name(
+    mine: &IdentityFile,
+    plan: &BootstrapPlan,
+    replies: &BTreeMap<MemberId, Reply>,
+) -> Option<String> {
     let mut named = BTreeMap::new();
     plan.members.iter().find_map(|member| {
-        let name = match heard.get(&member.id) {
-            Some(Heard::Said(Answer::Noted { name, .. })) => name,
+        let name = match replies.get(&member.id) {
+            Some(Reply::Received(HandshakeResponse::Recorded { name, .. })) => name,
             _ if member.id == mine.me => &mine.name,
             _ => return None,
         };
-        let other: &Planned = named.insert(name, member)?;
+        let other: &InitialMember = named.insert(name, member)?;
         let [one, other] = [other, member]
             .map(|member| member.peer_urls.iter().map(HostUrl::as_str).collect::<Vec<_>>().join(","));
         Some(format!("the members at {one} and {other} are both named {name:?}; give each its own --name"))
     })
 }
 
-/// What a peer's word holds against going on, and whether it forbids it; None: the peer is ready.
-/// `everybody` must have met everybody; empty for one who joins.
-pub(super) fn objection(
-    mine: &Document,
+/// Returns why a peer blocks this member and whether that is a rejection, or `None` if the peer is ready. `all_members`
+/// must have met each other; it is empty for a joining member.
+pub(crate) fn find_objection(
+    mine: &IdentityFile,
     peer: MemberId,
-    heard: Option<&Heard>,
-    everybody: &[MemberId],
+    replies: Option<&Reply>,
+    all_members: &[MemberId],
 ) -> Option<(String, bool)> {
-    let said = match heard {
+    let reply = match replies {
         None => return Some(("not contacted yet".to_owned(), false)),
-        Some(Heard::Silence(why)) => return Some((format!("no response: {why}"), false)),
-        Some(Heard::Said(said)) => said,
+        Some(Reply::Unreachable(why)) => return Some((format!("no response: {why}"), false)),
+        Some(Reply::Received(reply)) => reply,
     };
-    Some(match said {
-        Answer::Noted { nonce, name, seen } => match mine.seen(peer) {
+    Some(match reply {
+        HandshakeResponse::Recorded { nonce, name, seen } => match mine.seen(peer) {
             Some(met) if met.nonce == *nonce && met.name == *name => {
-                return not_met(mine, peer, seen, everybody);
+                return find_unmet_peer(mine, peer, seen, all_members);
             }
             Some(met) if met.nonce == *nonce => {
                 (format!("previously named {}; waiting for a handshake with its new name", met.name), false)
             }
             _ => ("its data directory changed since the last handshake".to_owned(), false),
         },
-        Answer::SeenBefore { formed: true } => {
+        HandshakeResponse::SeenBefore { formed: true } => {
             let text = "the cluster knows this member by another data directory, so its data was lost or \
                         wiped. Remove this member and add it again";
             (text.to_owned(), true)
         }
-        Answer::SeenBefore { formed: false } => {
+        HandshakeResponse::SeenBefore { formed: false } => {
             let text = "this member's data was lost or wiped. A majority of the data directories is new, \
                         so a cluster may have been created and lost. Restart all members with empty \
                         directories and a new --initial-cluster-token";
             (text.to_owned(), true)
         }
-        Answer::NotListed { cluster } => {
+        HandshakeResponse::NotListed { cluster } => {
             (format!("belongs to cluster {cluster}, which does not list this member"), true)
         }
-        Answer::OtherEpoch { epoch } if snapshot_of(epoch).is_some() && mine.stage != Stage::Joining => {
+        HandshakeResponse::OtherEpoch { epoch }
+            if snapshot_of(epoch).is_some() && mine.stage != Stage::Joining =>
+        {
             ("restored from a snapshot; restore this member from the same file".to_owned(), true)
         }
-        Answer::OtherEpoch { epoch } => {
+        HandshakeResponse::OtherEpoch { epoch } => {
             let text = "the cluster is in recovery epoch";
             (format!("{text} {epoch}, but this member was joining epoch {}", mine.epoch), true)
         }
-        Answer::OtherPlan { plan } => (format!("bootstrapping a different cluster, with {plan}"), false),
-        Answer::OtherMember { member } => {
+        HandshakeResponse::OtherPlan { plan } => {
+            (format!("bootstrapping a different cluster, with {plan}"), false)
+        }
+        HandshakeResponse::OtherMember { member } => {
             (format!("a different member, {member}, responds at its URL"), false)
         }
-        Answer::NotReady { because } => (because.clone(), false),
-        Answer::Welcome | Answer::Formed { .. } | Answer::Invited { .. } => {
-            ("unexpected handshake response".to_owned(), false)
-        }
+        HandshakeResponse::NotReady { because } => (because.clone(), false),
+        HandshakeResponse::Accepted
+        | HandshakeResponse::Formed { .. }
+        | HandshakeResponse::Invited { .. } => ("unexpected handshake response".to_owned(), false),
     })
 }
 
-/// Whom a peer has not met, or met with another disk than this member did.
-fn not_met(mine: &Document, peer: MemberId, seen: &[Seen], everybody: &[MemberId]) -> Option<(String, bool)> {
-    for other in everybody.iter().filter(|other| **other != peer) {
+/// Returns the first member that the peer has not recorded as this member has (rule 2).
+fn find_unmet_peer(
+    mine: &IdentityFile,
+    peer: MemberId,
+    seen: &[PeerRecord],
+    all_members: &[MemberId],
+) -> Option<(String, bool)> {
+    for other in all_members.iter().filter(|other| **other != peer) {
         let (who, name, nonce) = match mine.seen(*other) {
             Some(met) => (met.name.as_str(), &met.name, met.nonce),
             None if *other == mine.me => ("this member", &mine.name, mine.nonce),
-            // Whom this member has not met itself stands in its way by itself.
+            // That member's own reply already blocks this one.
             None => continue,
         };
         let because = match seen.iter().find(|met| met.member == *other) {
@@ -450,8 +527,8 @@ fn not_met(mine: &Document, peer: MemberId, seen: &[Seen], everybody: &[MemberId
     None
 }
 
-/// The list that every founder begins with: the same on each, since each one's name is what it told everybody.
-fn founders(mine: &Document, plan: &Plan) -> Vec<Member> {
+/// Returns the initial member list. Rule 2 makes it the same on all members.
+fn founders(mine: &IdentityFile, plan: &BootstrapPlan) -> Vec<Member> {
     let name = |id: MemberId| match mine.seen(id) {
         Some(seen) => seen.name.clone(),
         None => mine.name.clone(),
@@ -468,38 +545,42 @@ fn founders(mine: &Document, plan: &Plan) -> Vec<Member> {
         .collect()
 }
 
-/// What a joining member makes of the answers of the cluster's other members: enough of their voters must
-/// have noted it that a second disk under the same ID would be noticed. Whoever was added and never ran notes nobody, and
-/// may be waiting for this very one.
-pub(super) fn judge_joining(mine: &Document, list: &[Member], heard: &BTreeMap<MemberId, Heard>) -> Verdict {
+/// Decides a joining member's next step (rule 6). Voters that have never started do not count, because they may be
+/// waiting for this member.
+pub(crate) fn decide_join(
+    mine: &IdentityFile,
+    list: &[Member],
+    replies: &BTreeMap<MemberId, Reply>,
+) -> Decision {
     let voters: Vec<&Member> =
         list.iter().filter(|member| member.id != mine.me && !member.is_learner).collect();
     let started = || voters.iter().filter(|voter| voter.has_started());
-    let welcomed =
-        started().filter(|voter| matches!(heard.get(&voter.id), Some(Heard::Said(Answer::Welcome)))).count();
-    let lists_others = |voter: &&&Member| match heard.get(&voter.id) {
-        Some(Heard::Said(Answer::NotListed { cluster })) => *cluster == mine.cluster,
+    let accepted = started()
+        .filter(|voter| matches!(replies.get(&voter.id), Some(Reply::Received(HandshakeResponse::Accepted))))
+        .count();
+    let lists_others = |voter: &&&Member| match replies.get(&voter.id) {
+        Some(Reply::Received(HandshakeResponse::NotListed { cluster })) => *cluster == mine.cluster,
         _ => false,
     };
-    // Somebody who lags has yet to hear of this member; most have.
+    // A lagging minority may not have applied the addition yet.
     let is_listed = 2 * started().filter(lists_others).count() < started().count();
-    let objections: Vec<(Missing, bool)> = voters
+    let objections: Vec<(Blocker, bool)> = voters
         .iter()
-        .filter(|voter| !matches!(heard.get(&voter.id), Some(Heard::Said(Answer::Welcome))))
+        .filter(|voter| !matches!(replies.get(&voter.id), Some(Reply::Received(HandshakeResponse::Accepted))))
         .filter_map(|voter| {
-            let (because, forbids) = objection(mine, voter.id, heard.get(&voter.id), &[])?;
+            let (because, forbids) = find_objection(mine, voter.id, replies.get(&voter.id), &[])?;
             let forbids = forbids && !(is_listed && lists_others(&voter));
-            Some((Missing { member: voter.id, because }, forbids))
+            Some((Blocker { member: voter.id, because }, forbids))
         })
         .collect();
     let forbidden = objections.iter().any(|(_, forbids)| *forbids);
-    let missing: Vec<Missing> = objections.into_iter().map(|(missing, _)| missing).collect();
+    let missing: Vec<Blocker> = objections.into_iter().map(|(missing, _)| missing).collect();
     match forbidden {
-        true => Verdict::StayOut(missing),
-        false if welcomed > started().count() / 2 => {
-            Verdict::Join { cluster: mine.cluster, epoch: mine.epoch.clone(), me: mine.me }
+        true => Decision::Rejected(missing),
+        false if accepted > started().count() / 2 => {
+            Decision::Join { cluster: mine.cluster, epoch: mine.epoch.clone(), me: mine.me }
         }
-        false => Verdict::Wait(missing),
+        false => Decision::Wait(missing),
     }
 }
 

@@ -1,4 +1,14 @@
-//! Who this member is, as its disk says it, and whom it has met. Written before anybody is told.
+//! The contents of `member/identity.json` and `owner.json`. Their JSON names are released and must not change.
+//!
+//! A directory moves forward through its stages, and Raft runs only in the last:
+//!
+//! ```text
+//! empty -> [discovering ->] founding -> member
+//! empty -> joining -> member
+//! restore or conversion -> restored -> member
+//! ```
+//!
+//! A directory that is still `founding` may also be invited to join a running cluster, under a new ID.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,42 +17,50 @@ use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::{Epoch, Token};
 use kvorum_core::types::{ClusterId, MemberId, Release};
+use kvorum_state::apply::Image;
 use serde::{Deserialize, Serialize};
 
-use super::ids;
-use super::initial_cluster::InitialCluster;
+use crate::directory::ids;
+use crate::flags::initial_cluster::InitialCluster;
 
-/// What the server starts with.
+/// The identity that Raft starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub me: MemberId,
     pub cluster: ClusterId,
-    /// Which life of the cluster the member belongs to.
+    /// Changes with each recovery or restore.
     pub epoch: Epoch,
-    /// The members to found the cluster with, the same list on each of them; None for one who joins.
+    /// The initial members, the same on each of them. `None` for a member that joined or was restored.
     pub founders: Option<Vec<Member>>,
 }
 
-/// One life of a member's disk. A disk that was wiped comes back with another one.
+/// The random ID of a data directory. A wiped directory gets a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub(super) struct Nonce(pub u64);
+pub(crate) struct DirectoryId(pub u64);
 
 /// The oldest release that can read a new data directory. Raft raises the stored value before it writes anything
 /// of a higher feature level.
 const READABLE_SINCE: Release = Release { major: 0, minor: 1 };
 
-/// All that is read of `member/identity.json` before it is known that this release understands the rest.
+const SNAPSHOT_EPOCH_PREFIX: &str = "snapshot";
+
+/// Returns the fingerprint of the snapshot, if a restore began this epoch.
+pub(crate) fn snapshot_of(epoch: &Epoch) -> Option<&str> {
+    epoch.plan()?.as_str().strip_prefix(SNAPSHOT_EPOCH_PREFIX)
+}
+
+/// The only part of `identity.json` that is read before this release is known to understand the rest.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Since {
+pub(crate) struct RequiredRelease {
     #[serde(default, with = "hex")]
     readable_since: Release,
 }
 
-impl Since {
-    /// The release that the disk needs, where this one is older and must not touch it.
-    pub(super) fn needed(self) -> Option<Release> {
+impl RequiredRelease {
+    /// Returns the release that the data needs, if this one is older.
+    pub(crate) fn needed(self) -> Option<Release> {
         Some(self.readable_since).filter(|since| Release::own() < *since)
     }
 }
@@ -50,64 +68,69 @@ impl Since {
 /// `member/identity.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Document {
+pub(crate) struct IdentityFile {
     #[serde(with = "hex")]
     pub me: MemberId,
     #[serde(with = "hex")]
     pub cluster: ClusterId,
-    /// Which life of the cluster the member belongs to.
+    /// Changes with each recovery or restore.
     #[serde(default)]
     pub epoch: Epoch,
     pub name: String,
     #[serde(with = "hex")]
-    pub nonce: Nonce,
-    /// The oldest release that understands what is on this disk.
+    pub nonce: DirectoryId,
+    /// The oldest release that can read this directory.
     #[serde(default, with = "hex")]
     pub readable_since: Release,
     #[serde(flatten)]
     pub stage: Stage,
-    /// A recovery that was decided and is not carried out yet; `recover` says what that means.
+    /// A recovery that has begun and is not finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub recovery: Option<Pending>,
-    /// `--force-new-cluster` was done and has been in the flags of every start since.
+    pub recovery: Option<PendingRecovery>,
+    /// `--force-new-cluster` has taken effect, and every start since has had the flag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
-    /// Why the data here must never be served again: they were found to differ from the other members'.
+    /// Why this directory must not be served: it differs from the other members' data, or it is a copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<String>,
-    /// Every member that was ever met under this cluster's name. Never forgotten.
-    pub seen: Vec<Seen>,
+    /// The data is intact, but the directory is a copy. The reason is in `withdrawn`, so that earlier releases, which
+    /// ignore this field, refuse the directory too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_copy: bool,
+    /// The data directory of every peer that this member has met. A record is never removed.
+    pub seen: Vec<PeerRecord>,
     /// See [`kvorum_raft::Lineage`]. Kvorum 0.2 ignores it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lineage: Vec<Owner>,
+    pub lineage: Vec<DirectoryOwner>,
 }
 
-/// What is to be done to the log, fixed before any of it is, so that doing it again does the same.
+/// The parameters of a recovery. They are stored first, so that repeating it gives the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Pending {
+pub(crate) struct PendingRecovery {
     pub token: Token,
-    /// The term of what is written.
+    /// The term of the new entries.
     pub term: u64,
 }
 
-/// A cluster's beginning, the same on all its founders.
+/// What all initial members store when the cluster is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Formation {
+pub(crate) struct InitialState {
     pub founders: Vec<Member>,
-    /// The disks on which it was formed. Whoever comes under a founder's ID with another one is not it.
-    pub disks: Vec<Seen>,
+    /// Their data directories. Any other directory is rejected for these member IDs.
+    pub disks: Vec<PeerRecord>,
 }
 
-/// How far this member is.
+/// How far the member is on its way into the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "stage", rename_all = "camelCase")]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// Registers at a discovery service under this token; the cluster is not known yet.
     Discovering { token: String },
     /// Waits until all members of the plan have met.
-    Founding { plan: Plan },
-    /// Listed by a running cluster, not yet noted by enough of its members.
+    #[serde(rename = "founding")]
+    Bootstrapping { plan: BootstrapPlan },
+    /// Listed by a running cluster, and waiting for a majority to record this directory.
     Joining,
     /// Restored from a snapshot, and waiting for a majority of these initial members.
     Restored { members: Vec<Member> },
@@ -116,11 +139,11 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    /// As the document spells it.
-    pub(super) fn name(&self) -> &'static str {
+    /// Returns the name in the JSON.
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Stage::Discovering { .. } => "discovering",
-            Stage::Founding { .. } => "founding",
+            Stage::Bootstrapping { .. } => "founding",
             Stage::Joining => "joining",
             Stage::Restored { .. } => "restored",
             Stage::Member { .. } => "member",
@@ -128,84 +151,81 @@ impl Stage {
     }
 }
 
-/// A member that was met, in one life of its disk.
+/// A peer and its data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Seen {
+pub(crate) struct PeerRecord {
     #[serde(with = "hex")]
     pub member: MemberId,
     #[serde(with = "hex")]
-    pub nonce: Nonce,
+    pub nonce: DirectoryId,
     pub name: String,
-    /// Disks of this member that were met before this one, and are gone.
+    /// The peer's earlier directories, which are never accepted again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replaced: Vec<Nonce>,
-    /// Whether this disk took another one's place after everybody had been met.
+    pub replaced: Vec<DirectoryId>,
+    /// Whether this directory replaced another after all members had met.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_late: bool,
-    /// How often it came with another name than before. A name that comes back leaves other notes all the same:
-    /// whoever compares them notices that they have changed meanwhile.
+    /// Counts changes of name, so that a round notices a name that changed and changed back.
     #[serde(default)]
     pub renames: u32,
 }
 
-impl Seen {
-    /// Met for the first time.
-    pub(super) fn first(member: MemberId, nonce: Nonce, name: &str) -> Seen {
-        Seen { member, nonce, name: name.to_owned(), replaced: Vec::new(), is_late: false, renames: 0 }
+impl PeerRecord {
+    /// Returns the record of a first handshake.
+    pub(crate) fn first(member: MemberId, nonce: DirectoryId, name: &str) -> PeerRecord {
+        PeerRecord { member, nonce, name: name.to_owned(), replaced: Vec::new(), is_late: false, renames: 0 }
     }
 }
 
 /// A member and its data directory. The copy in the WAL directory shows if one of the two was wiped or swapped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Owner {
+pub(crate) struct DirectoryOwner {
     #[serde(with = "hex")]
     pub member: MemberId,
     #[serde(with = "hex")]
-    pub nonce: Nonce,
+    pub nonce: DirectoryId,
 }
 
-/// The members that a new cluster is to begin with. Two plans are the same when token and peer URLs are:
-/// names are what each member calls itself.
+/// The initial members of a new cluster. Names are not part of it, because each member supplies its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Plan {
+pub(crate) struct BootstrapPlan {
     pub token: String,
     /// Sorted by ID.
-    pub members: Vec<Planned>,
+    pub members: Vec<InitialMember>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Planned {
+pub(crate) struct InitialMember {
     #[serde(with = "hex")]
     pub id: MemberId,
     pub peer_urls: Vec<HostUrl>,
 }
 
-impl Plan {
-    pub(super) fn new(cluster: &InitialCluster, token: &str) -> Plan {
-        let mut members: Vec<Planned> = cluster
+impl BootstrapPlan {
+    pub(crate) fn new(cluster: &InitialCluster, token: &str) -> BootstrapPlan {
+        let mut members: Vec<InitialMember> = cluster
             .iter()
-            .map(|(_, urls)| Planned { id: ids::member_id(urls, token), peer_urls: urls.to_vec() })
+            .map(|(_, urls)| InitialMember { id: ids::member_id(urls, token), peer_urls: urls.to_vec() })
             .collect();
         members.sort_by_key(|member| member.id);
-        Plan { token: token.to_owned(), members }
+        BootstrapPlan { token: token.to_owned(), members }
     }
 
-    pub(super) fn cluster(&self) -> ClusterId {
+    pub(crate) fn cluster(&self) -> ClusterId {
         ids::cluster_id(self.members.iter().map(|member| member.id))
     }
 
-    /// Everybody in it but this member.
-    pub(super) fn others(&self, me: MemberId) -> impl Iterator<Item = &Planned> {
+    /// Returns all members except `me`.
+    pub(crate) fn others(&self, me: MemberId) -> impl Iterator<Item = &InitialMember> {
         self.members.iter().filter(move |member| member.id != me)
     }
 }
 
-impl fmt::Display for Plan {
-    /// For people who compare two of them.
+impl fmt::Display for BootstrapPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let urls: Vec<&str> =
             self.members.iter().flat_map(|member| &member.peer_urls).map(HostUrl::as_str).collect();
@@ -213,38 +233,62 @@ impl fmt::Display for Plan {
     }
 }
 
-impl Document {
-    /// A member that begins to register at a discovery service, on an empty disk.
-    pub(super) fn discovering(token: String, me: MemberId, name: String, nonce: Nonce) -> Document {
-        Document::unstarted(Stage::Discovering { token }, ClusterId(0), me, name, nonce)
+impl IdentityFile {
+    /// Returns the identity of an empty directory that registers at a discovery service.
+    pub(crate) fn discovering(token: String, me: MemberId, name: String, nonce: DirectoryId) -> IdentityFile {
+        IdentityFile::unstarted(Stage::Discovering { token }, ClusterId(0), me, name, nonce)
     }
 
-    /// A member that begins to found a cluster on an empty disk.
-    pub(super) fn founding(plan: Plan, me: MemberId, name: String, nonce: Nonce) -> Document {
+    /// Returns the identity of an empty directory that bootstraps a cluster.
+    pub(crate) fn founding(
+        plan: BootstrapPlan,
+        me: MemberId,
+        name: String,
+        nonce: DirectoryId,
+    ) -> IdentityFile {
         let cluster = plan.cluster();
-        Document::unstarted(Stage::Founding { plan }, cluster, me, name, nonce)
+        IdentityFile::unstarted(Stage::Bootstrapping { plan }, cluster, me, name, nonce)
     }
 
-    /// A member that a running cluster lists and that has never started.
-    pub(super) fn joining(
+    /// Returns the identity of an empty directory that joins a running cluster.
+    pub(crate) fn joining(
         cluster: ClusterId,
         epoch: Epoch,
         me: MemberId,
         name: String,
-        nonce: Nonce,
-    ) -> Document {
-        Document { epoch, ..Document::unstarted(Stage::Joining, cluster, me, name, nonce) }
+        nonce: DirectoryId,
+    ) -> IdentityFile {
+        IdentityFile { epoch, ..IdentityFile::unstarted(Stage::Joining, cluster, me, name, nonce) }
     }
 
-    pub(super) fn unstarted(
+    /// Returns the identity of a member that was restored from the snapshot with this fingerprint.
+    pub(crate) fn restored(
+        cluster: ClusterId,
+        me: MemberId,
+        members: Vec<Member>,
+        fingerprint: u64,
+        nonce: DirectoryId,
+    ) -> IdentityFile {
+        let name =
+            members.iter().find(|member| member.id == me).map(|own| own.name.clone()).unwrap_or_default();
+        let plan = format!("{SNAPSHOT_EPOCH_PREFIX}{fingerprint:016x}");
+        IdentityFile {
+            epoch: Epoch::default().next(plan.parse().expect("24 letters and digits are a plan ID")),
+            readable_since: Image::FEATURE_LEVEL.first_release().expect("this release supports the level"),
+            lineage: vec![DirectoryOwner { member: me, nonce }],
+            ..IdentityFile::unstarted(Stage::Restored { members }, cluster, me, name, nonce)
+        }
+    }
+
+    fn unstarted(
         stage: Stage,
         cluster: ClusterId,
         me: MemberId,
         name: String,
-        nonce: Nonce,
-    ) -> Document {
+        nonce: DirectoryId,
+    ) -> IdentityFile {
         let (epoch, seen) = (Epoch::default(), Vec::new());
-        Document {
+        IdentityFile {
             me,
             cluster,
             epoch,
@@ -256,88 +300,108 @@ impl Document {
             recovery: None,
             is_forced: false,
             withdrawn: None,
+            is_copy: false,
             lineage: Vec::new(),
         }
     }
 
-    /// The same member, belonging to its cluster from now on.
-    pub(super) fn settled(&self, founders: Option<Vec<Member>>) -> Document {
-        Document { stage: Stage::Member { founders }, ..self.clone() }
+    /// Returns this identity in stage `member`.
+    pub(crate) fn as_member(&self, founders: Option<Vec<Member>>) -> IdentityFile {
+        IdentityFile { stage: Stage::Member { founders }, ..self.clone() }
     }
 
-    /// The same member as a founder, and from now on with the same notes of the founders' disks as every
-    /// other founder.
-    pub(super) fn formed(&self, formation: &Formation) -> Document {
+    /// Returns this identity in stage `member`, with the records that all initial members share.
+    pub(crate) fn formed(&self, formation: &InitialState) -> IdentityFile {
         let seen = formation.disks.iter().filter(|disk| disk.member != self.me).cloned().collect();
-        Document { seen, ..self.settled(Some(formation.founders.clone())) }
+        IdentityFile { seen, ..self.as_member(Some(formation.founders.clone())) }
     }
 
-    /// The same member with another `--name` than at its last start; `None`: it has that name.
-    pub(super) fn renamed(&self, name: &str) -> Option<Document> {
-        (self.name != name).then(|| Document { name: name.to_owned(), ..self.clone() })
+    /// Returns this identity with a new `--name`, or `None` if the name is the same.
+    pub(crate) fn renamed(&self, name: &str) -> Option<IdentityFile> {
+        (self.name != name).then(|| IdentityFile { name: name.to_owned(), ..self.clone() })
     }
 
-    /// Every disk that this member knows of, its own among them.
-    pub(super) fn disks(&self) -> Vec<Seen> {
-        let own = Seen::first(self.me, self.nonce, &self.name);
+    /// Returns this identity with the mark of a copy, or `None` if it is already marked or quarantined.
+    pub(crate) fn marked_as_copy(&self, reason: String) -> Option<IdentityFile> {
+        self.withdrawn.is_none().then(|| IdentityFile {
+            withdrawn: Some(reason),
+            is_copy: true,
+            ..self.clone()
+        })
+    }
+
+    /// Returns why the directory was marked as a copy, if it was.
+    pub(crate) fn copy_reason(&self) -> Option<&str> {
+        self.withdrawn.as_deref().filter(|_| self.is_copy)
+    }
+
+    /// Returns why the data must never be served or recovered from, if it was quarantined.
+    pub(crate) fn quarantine_reason(&self) -> Option<&str> {
+        self.withdrawn.as_deref().filter(|_| !self.is_copy)
+    }
+
+    /// Returns the records of all known directories, including this one.
+    pub(crate) fn disks(&self) -> Vec<PeerRecord> {
+        let own = PeerRecord::first(self.me, self.nonce, &self.name);
         self.seen.iter().cloned().chain([own]).collect()
     }
 
     /// Whether the member belongs to a cluster.
-    pub(super) fn has_started(&self) -> bool {
+    pub(crate) fn has_started(&self) -> bool {
         matches!(self.stage, Stage::Member { .. })
     }
 
-    /// None until the member belongs to a cluster.
-    pub(super) fn identity(&self) -> Option<Identity> {
+    /// Returns `None` until the member belongs to a cluster.
+    pub(crate) fn identity(&self) -> Option<Identity> {
         match &self.stage {
             Stage::Member { founders } => {
                 let (epoch, founders) = (self.epoch.clone(), founders.clone());
                 Some(Identity { me: self.me, cluster: self.cluster, epoch, founders })
             }
-            Stage::Discovering { .. } | Stage::Founding { .. } | Stage::Joining | Stage::Restored { .. } => {
-                None
-            }
+            Stage::Discovering { .. }
+            | Stage::Bootstrapping { .. }
+            | Stage::Joining
+            | Stage::Restored { .. } => None,
         }
     }
 
-    pub(super) fn owner(&self) -> Owner {
-        Owner { member: self.me, nonce: self.nonce }
+    pub(crate) fn owner(&self) -> DirectoryOwner {
+        DirectoryOwner { member: self.me, nonce: self.nonce }
     }
 
-    pub(super) fn seen(&self, member: MemberId) -> Option<&Seen> {
+    pub(crate) fn seen(&self, member: MemberId) -> Option<&PeerRecord> {
         self.seen.iter().find(|seen| seen.member == member)
     }
 }
 
-impl fmt::Display for Nonce {
+impl fmt::Display for DirectoryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.0)
     }
 }
 
-impl From<Nonce> for String {
-    fn from(nonce: Nonce) -> String {
+impl From<DirectoryId> for String {
+    fn from(nonce: DirectoryId) -> String {
         nonce.to_string()
     }
 }
 
-impl TryFrom<String> for Nonce {
+impl TryFrom<String> for DirectoryId {
     type Error = std::num::ParseIntError;
     fn try_from(text: String) -> Result<Self, Self::Error> {
         text.parse()
     }
 }
 
-impl FromStr for Nonce {
+impl FromStr for DirectoryId {
     type Err = std::num::ParseIntError;
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        u64::from_str_radix(text, 16).map(Nonce)
+        u64::from_str_radix(text, 16).map(DirectoryId)
     }
 }
 
-/// As people write it; IDs and nonces, as etcd, in hex.
-pub(super) mod hex {
+/// Serializes a value as its text, which for IDs is hex.
+pub(crate) mod hex {
     use std::fmt::Display;
     use std::str::FromStr;
 

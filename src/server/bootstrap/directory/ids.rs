@@ -4,19 +4,19 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::types::{ClusterId, MemberId};
 
-use super::initial_cluster::InitialCluster;
+use crate::flags::initial_cluster::InitialCluster;
 
-/// The ID of a founding member: of its peer URLs and the cluster's token.
+/// Returns an initial member's ID, a hash of its peer URLs and the cluster token.
 pub fn member_id(peer_urls: &[HostUrl], token: &str) -> MemberId {
     MemberId(hash_of_urls(peer_urls, token))
 }
 
-/// The ID of a member that is added to a running cluster: of its peer URLs and the second of the addition.
+/// Returns an added member's ID, a hash of its peer URLs and the time of the addition.
 pub fn added_member_id(peer_urls: &[HostUrl], unix_seconds: i64) -> MemberId {
     MemberId(hash_of_urls(peer_urls, &unix_seconds.to_string()))
 }
 
-/// The ID of a cluster: of the IDs of its founding members.
+/// Returns the cluster ID, a hash of the initial members' IDs.
 pub fn cluster_id(members: impl IntoIterator<Item = MemberId>) -> ClusterId {
     let mut ids: Vec<u64> = members.into_iter().map(|member| member.0).collect();
     ids.sort_unstable();
@@ -25,7 +25,7 @@ pub fn cluster_id(members: impl IntoIterator<Item = MemberId>) -> ClusterId {
     ClusterId(first_eight_bytes(hash))
 }
 
-/// Every founding member's ID with its name and URLs, by name.
+/// Returns each initial member's ID, name and URLs, in order of name.
 pub fn founding_ids(cluster: &InitialCluster, token: &str) -> Vec<(MemberId, String, Vec<HostUrl>)> {
     cluster.iter().map(|(name, urls)| (member_id(urls, token), name.to_owned(), urls.to_vec())).collect()
 }

@@ -1,5 +1,9 @@
 //! The bootstrap flags. Most are ignored once the member belongs to a cluster.
 
+pub(crate) mod initial_cluster;
+pub(crate) mod service_url;
+
+use std::fmt::Display;
 use std::time::Duration;
 
 use kvorum_client::{Timeouts, Tls, User};
@@ -7,31 +11,30 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::flags::{HostUrl, Scheme};
 use kvorum_core::recovery::Token;
 
-use super::identity::Nonce;
-use super::initial_cluster::InitialCluster;
-use super::service_url::ServiceUrl;
+use crate::flags::initial_cluster::InitialCluster;
+use crate::flags::service_url::ServiceUrl;
 
-/// What the flags say about founding or joining.
+/// The flags that decide how a member enters its cluster.
 #[derive(Clone, Debug)]
-pub struct FirstStart {
+pub struct BootstrapFlags {
     pub name: String,
     pub state: ClusterState,
     pub token: String,
     pub source: Source,
-    /// How many members the cluster begins with, where the source is not believed; None: as many as it says.
+    /// `--kvorum-discovery-size`: the number of initial members that the source must list.
     pub size: Option<usize>,
     /// This member's own peer URLs.
     pub advertise_peer: Vec<HostUrl>,
-    /// Whoever manages the membership gives each name a disk of its own, for good.
+    /// `--kvorum-managed-membership`: a data directory then belongs to one name for good.
     pub managed: bool,
     /// Create a cluster only after a bootstrap grant for this data directory.
     pub await_grant: bool,
-    /// Say where the disk stands and take part in nothing, whatever the disk holds.
+    /// `--kvorum-hold`: report the directory's position, and take no part in the cluster.
     pub hold: bool,
     pub recover: Recover,
     /// `--kvorum-max-feature-level`.
     pub max_feature_level: FeatureLevel,
-    /// How long a discovery service may be away, or SRV records be incomplete, before that is final.
+    /// How long to wait for a discovery service or for complete SRV records.
     pub patience: Duration,
 }
 
@@ -66,13 +69,13 @@ pub struct SrvSource {
     pub suffix: String,
 }
 
-/// Whether this disk is to begin its cluster anew, alone.
+/// Whether to force a new single-member cluster from this directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recover {
     No,
-    /// `--kvorum-recover`: once, and only the disk that the token names.
+    /// `--kvorum-recover`: applies once, and only to the directory that the token names.
     With(Token),
-    /// `--force-new-cluster`: whatever the disk holds; once until a start without it.
+    /// `--force-new-cluster`: applies once, until the member has started without the flag.
     Forced,
 }
 
@@ -83,14 +86,15 @@ pub enum ClusterState {
     Existing,
 }
 
-impl FirstStart {
-    /// How members reach each other.
-    pub(super) fn own_scheme(&self) -> Scheme {
+impl BootstrapFlags {
+    /// Returns the scheme of the peer URLs.
+    pub(crate) fn own_scheme(&self) -> Scheme {
         self.advertise_peer.first().map_or(Scheme::Http, HostUrl::scheme)
     }
 
-    /// Why no member may run on the disk of `name`: two that vote as one could both be led to by a majority.
-    pub(super) fn is_of_another(&self, name: &str) -> Option<String> {
+    /// Returns an error if this member must not run on the directory of `name`. Two processes with one member ID could
+    /// vote twice.
+    pub(crate) fn find_wrong_owner(&self, name: &str) -> Option<String> {
         (self.managed && name != self.name).then(|| {
             format!(
                 "the data directory belongs to {name}, not to {}; check whether the volume was cloned or \
@@ -100,9 +104,9 @@ impl FirstStart {
         })
     }
 
-    /// Why a cluster that could be founded on `disk` is not, without a bootstrap grant; `None` where none is needed.
-    /// `existing` never founds: the disk may be a wiped one, and its cluster lost.
-    pub(super) fn why_grant_is_needed(&self, disk: Nonce) -> Option<String> {
+    /// Returns why creating a cluster needs a bootstrap grant, if it does. `existing` always needs one, because the
+    /// directory may have been wiped.
+    pub(crate) fn why_grant_is_needed(&self, disk: impl Display) -> Option<String> {
         let waiting = format!("waiting for a bootstrap grant for data directory {disk}");
         match self.state {
             ClusterState::Existing => Some(format!(
@@ -113,11 +117,11 @@ impl FirstStart {
         }
     }
 
-    /// The members that `--initial-cluster` lists, checked as etcd checks them, but for the comparison of the
-    /// own URLs, which may need name resolution: [`FirstStart::own_urls_differ`].
+    /// Parses and checks `--initial-cluster` as etcd does. [`BootstrapFlags::own_urls_differ`] checks this member's
+    /// URLs, which may need DNS.
     ///
     /// # Errors
-    /// In etcd's words.
+    /// etcd's message.
     pub fn members(&self) -> Result<InitialCluster, String> {
         let Source::Listed(text) = &self.source else {
             return Err("initial cluster unset and no discovery URL found".to_owned());
@@ -125,15 +129,15 @@ impl FirstStart {
         parse_initial_cluster(text, &self.name)
     }
 
-    /// etcd's text when the own URLs in `--initial-cluster` are not those of `--initial-advertise-peer-urls`;
-    /// `resolution` is what comparing their addresses said. None: they are the same texts.
+    /// Returns etcd's error if `--initial-cluster` and `--initial-advertise-peer-urls` differ. `resolution` is the
+    /// result of comparing their addresses.
     pub fn own_urls_differ(&self, cluster: &InitialCluster, resolution: &str) -> Option<String> {
         describe_url_mismatch(&self.name, &self.advertise_peer, cluster, resolution)
     }
 }
 
 /// Parses `--initial-cluster` and checks that it lists `name`. The errors are etcd's.
-pub(super) fn parse_initial_cluster(text: &str, name: &str) -> Result<InitialCluster, String> {
+pub(crate) fn parse_initial_cluster(text: &str, name: &str) -> Result<InitialCluster, String> {
     let cluster = InitialCluster::parse(text)
         .map_err(|problem| format!("error setting up initial cluster: {problem}"))?;
     if cluster.urls_of(name).is_none() {
@@ -145,8 +149,8 @@ pub(super) fn parse_initial_cluster(text: &str, name: &str) -> Result<InitialClu
     Ok(cluster)
 }
 
-/// See [`FirstStart::own_urls_differ`].
-pub(super) fn describe_url_mismatch(
+/// See [`BootstrapFlags::own_urls_differ`].
+pub(crate) fn describe_url_mismatch(
     name: &str,
     advertised: &[HostUrl],
     cluster: &InitialCluster,

@@ -47,12 +47,12 @@ impl ServiceUrl {
     }
 
     /// Scheme, host and port.
-    pub(super) fn at(&self) -> &HostUrl {
+    pub(crate) fn at(&self) -> &HostUrl {
         &self.at
     }
 
     /// With a slash in front and none at the end.
-    pub(super) fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,34 +13,32 @@ use kvorum_tls::Connector;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::host::Simulator;
+
 /// An HTTP client for peer URLs. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct PeerHttp {
+pub(crate) struct PeerHttp {
     client: HttpClient,
+    simulator: Option<Arc<dyn Simulator>>,
 }
 
-pub(super) struct Response {
+pub(crate) struct Response {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
 impl PeerHttp {
-    pub(super) fn new(names: Names) -> PeerHttp {
-        PeerHttp { client: HttpClient::new(names, Connector::default(), None) }
+    pub(crate) fn new(names: Names, tls: Connector, simulator: Option<Arc<dyn Simulator>>) -> PeerHttp {
+        PeerHttp { client: HttpClient::new(names, tls, None), simulator }
     }
 
-    /// Uses `tls` for `https` and `unixs` peers.
-    pub(super) fn set_tls(&mut self, tls: Connector) {
-        self.client = HttpClient::new(self.names().clone(), tls, None);
-    }
-
-    pub(super) fn names(&self) -> &Names {
+    pub(crate) fn names(&self) -> &Names {
         self.client.names()
     }
 
     /// Sends one request. The timeout `within` starts after DNS resolution.
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         &self,
         url: &HostUrl,
         method: Method,
@@ -53,12 +52,29 @@ impl PeerHttp {
             .header(header::CONTENT_TYPE, "application/json")
             .body(body)
             .map_err(|error| error.to_string())?;
-        let (head, body) = self.client.send(url, request, within).await?.into_parts();
+        self.send(url, request, within).await
+    }
+
+    /// Like [`PeerHttp::ask`], for a request whose URI is a path.
+    pub(crate) async fn send(
+        &self,
+        url: &HostUrl,
+        request: Request<Bytes>,
+        within: Duration,
+    ) -> Result<Response, String> {
+        let response = match &self.simulator {
+            None => self.client.send(url, request, within).await?,
+            Some(simulator) => tokio::time::timeout(within, simulator.send(url, request))
+                .await
+                .map_err(|_| format!("timed out after {within:?}"))?
+                .map_err(|error| error.to_string())?,
+        };
+        let (head, body) = response.into_parts();
         Ok(Response { status: head.status.as_u16(), headers: head.headers, body })
     }
 
     /// Requests JSON, with POST if there is a `body` and with GET otherwise.
-    pub(super) async fn json<T: DeserializeOwned>(
+    pub(crate) async fn json<T: DeserializeOwned>(
         &self,
         url: &HostUrl,
         path: &str,
@@ -83,12 +99,12 @@ impl PeerHttp {
     }
 
     /// Resolves a URL's host. A Unix socket has no addresses.
-    pub(super) async fn addresses(&self, url: &HostUrl) -> io::Result<Vec<IpAddr>> {
+    pub(crate) async fn addresses(&self, url: &HostUrl) -> io::Result<Vec<IpAddr>> {
         if url.scheme().is_unix() { Ok(Vec::new()) } else { self.names().addresses(url.host()).await }
     }
 
     /// Returns whether two lists of URLs are equal, either as written or after resolving their hosts.
-    pub(super) async fn same_places(&self, one: &[HostUrl], other: &[HostUrl]) -> Result<bool, String> {
+    pub(crate) async fn same_addresses(&self, one: &[HostUrl], other: &[HostUrl]) -> Result<bool, String> {
         let (mut left, mut right) = (one.to_vec(), other.to_vec());
         left.sort();
         right.sort();
@@ -126,14 +142,14 @@ mod tests {
 
     #[tokio::test]
     async fn urls_are_compared_by_scheme_and_address() {
-        let http = PeerHttp::new(Names::default());
+        let http = PeerHttp::new(Names::default(), Connector::default(), None);
         for (left, right, expected) in [
             ("https://[::1]:1,unix://a:1", "https://[0::1]:1,unix://a:1", true),
             ("https://127.0.0.1:1", "http://127.0.0.1:1", false),
             ("unix://a:1", "unix://b:1", false),
         ] {
             let [left, right] = [left, right].map(|urls| HostUrl::parse_list(urls).unwrap());
-            assert_eq!(http.same_places(&left, &right).await, Ok(expected), "{left:?} {right:?}");
+            assert_eq!(http.same_addresses(&left, &right).await, Ok(expected), "{left:?} {right:?}");
         }
     }
 }

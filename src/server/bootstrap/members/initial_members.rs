@@ -2,13 +2,13 @@
 
 use kvorum_core::types::MemberId;
 
-use super::identity::Plan;
-use super::ids;
-use super::initial_cluster::InitialCluster;
+use crate::directory::identity::{BootstrapPlan, InitialMember};
+use crate::directory::ids;
+use crate::flags::initial_cluster::InitialCluster;
 
 /// The members that a source lists, with the token that goes into their IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct InitialMembers {
+pub(crate) struct InitialMembers {
     /// This member's name. The other names in `cluster` are only for messages; the handshake supplies the real ones.
     pub name: String,
     pub cluster: InitialCluster,
@@ -16,17 +16,17 @@ pub(super) struct InitialMembers {
 }
 
 impl InitialMembers {
-    pub(super) fn plan(&self) -> Plan {
-        Plan::new(&self.cluster, &self.token)
+    pub(crate) fn plan(&self) -> BootstrapPlan {
+        BootstrapPlan::new(&self.cluster, &self.token)
     }
 
-    pub(super) fn me(&self) -> MemberId {
+    pub(crate) fn me(&self) -> MemberId {
         ids::member_id(self.cluster.urls_of(&self.name).unwrap_or_default(), &self.token)
     }
 
     /// Rebuilds the list from a stored plan. The plan has no names, so peers are named after their addresses.
-    pub(super) fn from_plan(name: &str, me: MemberId, plan: &Plan) -> InitialMembers {
-        let place = |member: &super::identity::Planned| match member.id == me {
+    pub(crate) fn from_plan(name: &str, me: MemberId, plan: &BootstrapPlan) -> InitialMembers {
+        let place = |member: &InitialMember| match member.id == me {
             true => name.to_owned(),
             false => member.peer_urls.iter().map(|url| url.authority()).collect::<Vec<_>>().join("+"),
         };

@@ -7,22 +7,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_client::ServerState;
 use kvorum_core::flags::{HostUrl, Scheme};
 use kvorum_core::reason::ReasonCode;
 use tokio::time::{Instant, sleep};
 
-use super::error::StartError;
-use super::first_start::{FirstStart, SrvSource};
-use super::initial_cluster::InitialCluster;
-use super::initial_members::InitialMembers;
-use super::local_member::LocalMember;
-use super::progress::ProgressLog;
-use super::report::ServerState;
+use crate::error::StartError;
+use crate::flags::initial_cluster::InitialCluster;
+use crate::flags::{BootstrapFlags, SrvSource};
+use crate::members::initial_members::InitialMembers;
+use crate::status::local_member::LocalMember;
+use crate::status::progress::ProgressLog;
 
-/// Between two look-ups.
+/// The pause between lookups.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The same while the members that were found meet each other.
+/// The pause between lookups during the handshake.
 const PAUSE_AFTERWARDS: Duration = Duration::from_secs(3);
 
 /// One look-up.
@@ -44,19 +44,19 @@ enum SrvVerdict {
     Wrong(String),
 }
 
-/// Looks until the records are complete, at most as long as the flags allow.
-pub(super) async fn look_up(
+/// Repeats the lookup until the records are complete or the discovery timeout passes.
+pub(crate) async fn look_up(
     local: &Arc<LocalMember>,
-    first: &FirstStart,
+    flags: &BootstrapFlags,
     source: &SrvSource,
 ) -> Result<InitialMembers, StartError> {
     let since = Instant::now();
     let mut waits = ProgressLog::new("waiting for SRV records");
     let mut before = None;
     loop {
-        let look = match ask(local, first, source).await {
+        let look = match ask(local, flags, source).await {
             Ok(seen) => {
-                let look = evaluate(first, source, before.as_ref(), &seen);
+                let look = evaluate(flags, source, before.as_ref(), &seen);
                 before = Some(seen);
                 look
             }
@@ -65,15 +65,15 @@ pub(super) async fn look_up(
         let why = match look {
             SrvVerdict::Complete(cluster) => {
                 tracing::info!(discovery_srv = source.domain, cluster = %cluster, "got bootstrap from DNS");
-                return Ok(InitialMembers { name: first.name.clone(), cluster, token: first.token.clone() });
+                return Ok(InitialMembers { name: flags.name.clone(), cluster, token: flags.token.clone() });
             }
             SrvVerdict::Wrong(why) => return Err(StartError::invalid_config(why)),
             SrvVerdict::Wait(why) => why,
         };
-        if since.elapsed() + PAUSE > first.patience {
+        if since.elapsed() + PAUSE > flags.patience {
             return Err(StartError::Refused(
                 ReasonCode::RecordsIncomplete,
-                format!("{why}; gave up after {:?}", first.patience),
+                format!("{why}; gave up after {:?}", flags.patience),
             ));
         }
         waits.report(local, ServerState::Starting, &why, Vec::new());
@@ -81,27 +81,26 @@ pub(super) async fn look_up(
     }
 }
 
-/// Goes on looking while the members of `initial` meet, and returns once the records list others, or another of them
-/// turns out to be this member: one that was wrong and made up the right number is nobody that anybody could meet, and
-/// a name may have led to the address of before. Once all were met, others may have formed already,
-/// and records change nothing any more; nor do fewer of them, where nothing says how many there must be.
-pub(super) async fn changed(
+/// Repeats the lookup during the handshake, and returns when the records list other members or identify this one
+/// differently. Changes are ignored once all members have met, because they may have created the cluster. So is a
+/// shorter list, unless the size is set.
+pub(crate) async fn changed(
     local: &LocalMember,
-    first: &FirstStart,
+    flags: &BootstrapFlags,
     source: &SrvSource,
     initial: &InitialMembers,
 ) -> InitialMembers {
     let (mut before, mut told) = (None, None);
     loop {
         sleep(PAUSE_AFTERWARDS).await;
-        let Ok(seen) = ask(local, first, source).await else { continue };
-        if let SrvVerdict::Complete(cluster) = evaluate(first, source, before.as_ref(), &seen) {
+        let Ok(seen) = ask(local, flags, source).await else { continue };
+        if let SrvVerdict::Complete(cluster) = evaluate(flags, source, before.as_ref(), &seen) {
             let found = InitialMembers { cluster, ..initial.clone() };
-            let is_whole = first.size.is_some() || found.cluster.len() >= initial.cluster.len();
+            let is_whole = flags.size.is_some() || found.cluster.len() >= initial.cluster.len();
             let is_other = (found.plan(), found.me()) != (initial.plan(), initial.me());
             if is_whole && is_other {
                 let (discovery_srv, cluster) = (&source.domain, &found.cluster);
-                if !local.has_met_all(&initial.plan()) {
+                if !local.directory.has_met_all(&initial.plan()) {
                     tracing::warn!(discovery_srv, %cluster, "SRV records changed; restarting bootstrap");
                     return found;
                 }
@@ -120,13 +119,13 @@ pub(super) async fn changed(
     }
 }
 
-async fn ask(local: &LocalMember, first: &FirstStart, source: &SrvSource) -> Result<SrvRecords, String> {
+async fn ask(local: &LocalMember, flags: &BootstrapFlags, source: &SrvSource) -> Result<SrvRecords, String> {
     let mut seen = SrvRecords::default();
-    let own_scheme = first.own_scheme();
+    let own_scheme = flags.own_scheme();
     for (scheme, service) in source.services() {
-        let found = match local.http.names().targets(&service).await {
+        let found = match local.host.http.names().targets(&service).await {
             Ok(found) => found,
-            // Nobody of ours stands there, and where there is no such service the search may end at a server that fails.
+            // The other scheme's service may not exist, and its lookup may end at a failing server.
             Err(_) if scheme != own_scheme => continue,
             Err(error) => return Err(format!("error querying DNS SRV records for {service}: {error}")),
         };
@@ -137,10 +136,10 @@ async fn ask(local: &LocalMember, first: &FirstStart, source: &SrvSource) -> Res
             seen.targets.insert(url);
         }
     }
-    seen.own = own_by_name(&first.advertise_peer, &seen.targets);
+    seen.own = own_by_name(&flags.advertise_peer, &seen.targets);
     if seen.own.is_empty() {
         for url in &seen.targets {
-            if has_own_address(local, first, url).await {
+            if has_own_address(local, flags, url).await {
                 seen.own.insert(url.clone());
             }
         }
@@ -171,10 +170,10 @@ fn own_by_name(own: &[HostUrl], targets: &BTreeSet<HostUrl>) -> BTreeSet<HostUrl
     if places.len() == 1 { longer } else { BTreeSet::new() }
 }
 
-async fn has_own_address(local: &LocalMember, first: &FirstStart, url: &HostUrl) -> bool {
-    let Ok(addresses) = local.http.addresses(url).await else { return false };
-    for own in first.advertise_peer.iter().filter(|own| own.port() == url.port()) {
-        if local.http.addresses(own).await.is_ok_and(|own| own.iter().any(|ip| addresses.contains(ip))) {
+async fn has_own_address(local: &LocalMember, flags: &BootstrapFlags, url: &HostUrl) -> bool {
+    let Ok(addresses) = local.host.http.addresses(url).await else { return false };
+    for own in flags.advertise_peer.iter().filter(|own| own.port() == url.port()) {
+        if local.host.http.addresses(own).await.is_ok_and(|own| own.iter().any(|ip| addresses.contains(ip))) {
             return true;
         }
     }
@@ -190,12 +189,12 @@ impl SrvSource {
 }
 
 fn evaluate(
-    first: &FirstStart,
+    flags: &BootstrapFlags,
     source: &SrvSource,
     before: Option<&SrvRecords>,
     seen: &SrvRecords,
 ) -> SrvVerdict {
-    let own_scheme = first.own_scheme();
+    let own_scheme = flags.own_scheme();
     // A place that stands under both services is one member, reached as this one is.
     let has_own_scheme = |url: &HostUrl| {
         seen.targets.iter().any(|other| other.scheme() == own_scheme && other.authority() == url.authority())
@@ -206,7 +205,7 @@ fn evaluate(
     let domain = &source.domain;
     match own.as_slice() {
         [own] if own.scheme() != own_scheme => {
-            let advertised = first.advertise_peer.iter().map(HostUrl::as_str).collect::<Vec<_>>().join(",");
+            let advertised = flags.advertise_peer.iter().map(HostUrl::as_str).collect::<Vec<_>>().join(",");
             let service = if own.scheme() == Scheme::Https { "etcd-server-ssl" } else { "etcd-server" };
             return SrvVerdict::Wrong(format!(
                 "bootstrap at {own} from DNS for {service} has scheme mismatch with expected peer {advertised}"
@@ -221,7 +220,7 @@ fn evaluate(
         _ => {}
     }
     let listed = targets.iter().map(|url| url.authority()).collect::<Vec<_>>().join(",");
-    let wanted = first.size.unwrap_or(targets.len().max(1));
+    let wanted = flags.size.unwrap_or(targets.len().max(1));
     if targets.len() != wanted {
         return SrvVerdict::Wait(format!(
             "SRV records of {domain} list {} members ({listed}), expected {wanted}",
@@ -229,7 +228,7 @@ fn evaluate(
         ));
     }
     let [own] = own.as_slice() else {
-        let name = &first.name;
+        let name = &flags.name;
         return SrvVerdict::Wait(format!(
             "cannot find local etcd member {name:?} in SRV records of {domain} ({listed})"
         ));
@@ -240,7 +239,7 @@ fn evaluate(
         ));
     }
     let name = |url: &HostUrl| match url == **own {
-        true => first.name.clone(),
+        true => flags.name.clone(),
         // The record does not say it. A founder's name is what it tells by itself.
         false => url.authority().to_owned(),
     };
@@ -249,22 +248,22 @@ fn evaluate(
         true => SrvVerdict::Complete(cluster),
         false => SrvVerdict::Wrong(format!(
             "--name={} is the address of another member of {domain}; choose a different name",
-            first.name
+            flags.name
         )),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::first_start::{ClusterState, Recover, Source};
     use super::*;
+    use crate::flags::{ClusterState, Recover, Source};
 
     fn source() -> SrvSource {
         SrvSource { domain: "example.com".to_owned(), suffix: String::new() }
     }
 
-    fn first(size: Option<usize>) -> FirstStart {
-        FirstStart {
+    fn first(size: Option<usize>) -> BootstrapFlags {
+        BootstrapFlags {
             name: "a".to_owned(),
             state: ClusterState::New,
             token: "t".to_owned(),

@@ -1,34 +1,45 @@
-//! A member's disk while no server runs on it, for tools: where it stands, and beginning anew from it.
+//! Inspects and recovers a member's data directory while no server runs on it.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kvorum_client::Names;
 use kvorum_core::recovery::{Epoch, Position, Token};
 use kvorum_storage::{DataDir, OpenError};
 
-use super::error::Error;
-use super::first_start::Recover;
-use super::local_member::LocalMember;
-use super::recover::{self, Copies};
+use crate::directory::store::MemberDirectory;
+use crate::error::Error;
+use crate::flags::Recover;
+use crate::host::Host;
+use crate::steps::recover;
+use crate::steps::recover::Backup;
 
-/// A disk held by this process.
-pub struct Offline {
-    local: LocalMember,
+/// A data directory that this process has locked.
+pub struct OfflineDirectory {
+    host: Host,
+    directory: MemberDirectory,
     _data: DataDir,
 }
 
-impl Offline {
-    /// Opens the data folder of a member, and its log's where that lies elsewhere (`--wal-dir`).
+impl OfflineDirectory {
+    /// Opens a data directory. `wal_dir` is the server's `--wal-dir`.
     ///
     /// # Errors
-    /// [`OpenError::Held`] while a server runs on it, [`Error::Refused`] for a disk that needs a later release, and
-    /// what cannot be read.
-    pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Offline, OfflineError> {
-        let data = DataDir::open(data_dir, wal_dir)?;
-        let local = LocalMember::open(&data, Names::default()).map_err(Error::from)?;
-        local.check_formats().map_err(Error::from)?;
-        Ok(Offline { local, _data: data })
+    /// [`OpenError::Held`] if a server runs on it, [`Error::Refused`] if it needs a later release, or an I/O error.
+    pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> Result<OfflineDirectory, OfflineError> {
+        Self::open_on(Host::default(), data_dir, wal_dir)
+    }
+
+    /// Like [`OfflineDirectory::open`], on any host.
+    #[doc(hidden)]
+    pub fn open_on(
+        host: Host,
+        data_dir: &Path,
+        wal_dir: Option<&Path>,
+    ) -> Result<OfflineDirectory, OfflineError> {
+        let data = host.open_directory(data_dir, wal_dir)?;
+        let directory = MemberDirectory::open(&host, data.layout()).map_err(Error::from)?;
+        directory.check_formats().map_err(Error::from)?;
+        Ok(OfflineDirectory { host, directory, _data: data })
     }
 
     /// Fails if a server runs on the data directory. Changes no file.
@@ -37,47 +48,47 @@ impl Offline {
         DataDir::check_unlocked(data_dir)
     }
 
-    /// Where the disk stands. What keeps a member from starting on it is told as what is wrong with the disk.
+    /// Returns the directory's position. Anything that keeps a member from starting on it is reported as damage.
     pub fn position(&self) -> Position {
-        let position = self.local.inspect_data();
-        match self.local.unfit() {
+        let position = self.directory.inspect_data();
+        match self.directory.why_unusable() {
             Some(reason) if position.is_whole() => Position { checksum: reason, ..position },
             _ => position,
         }
     }
 
-    /// Which life of the cluster the disk belongs to.
+    /// Returns the directory's epoch.
     pub fn epoch(&self) -> Epoch {
-        self.local.document().map(|document| document.epoch).unwrap_or_default()
+        self.directory.document().map(|document| document.epoch).unwrap_or_default()
     }
 
-    /// The token by which this disk was to begin anew, where that has not ended yet.
+    /// Returns the token of an interrupted recovery.
     pub fn unfinished(&self) -> Option<Token> {
-        Some(self.local.document()?.recovery?.token)
+        Some(self.directory.document()?.recovery?.token)
     }
 
-    /// Copies all that is on this disk into a folder `before-NAME` within it, and says where that is.
+    /// Copies the directory to `before-NAME` inside it, and returns that path.
     ///
     /// # Errors
     /// As [`kvorum_storage::Original::copy`].
     pub fn copy(&self, name: &str) -> io::Result<PathBuf> {
-        self.local.original().copy(name)
+        self.directory.backups().create(name)
     }
 
-    /// Begins the cluster anew on this disk, alone, or ends what was begun; a token that was used already does nothing.
+    /// Forces a new single-member cluster, or finishes an interrupted recovery. A used token has no effect.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the token was made for another disk or another state of this one.
+    /// [`Error::Refused`] if the token was issued for another directory, or this one has changed since.
     pub fn begin_anew(&self, token: &Token) -> Result<(), Error> {
-        match self.local.unfit() {
-            None => recover::carry_out(&self.local, &Recover::With(token.clone()), Copies::No)
+        match self.directory.why_unusable() {
+            None => recover::run(&self.host, &self.directory, &Recover::With(token.clone()), Backup::Skip)
                 .map_err(Error::from),
             Some(reason) => Err(Error::Refused(reason)),
         }
     }
 }
 
-/// Why a disk cannot be looked at.
+/// Why a data directory cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
     #[error(transparent)]

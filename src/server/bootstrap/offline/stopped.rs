@@ -5,7 +5,6 @@
 
 use std::io::{self, Write};
 
-use kvorum_client::Names;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::{LogIndex, MemberId, Revision};
 use kvorum_raft::StoppedLog;
@@ -14,9 +13,10 @@ use kvorum_state::apply::Applier;
 use kvorum_state::standby::Phase;
 use kvorum_storage::{Layout, ReadLock};
 
-use super::error::Error;
-use super::identity::{Document, Stage};
-use super::local_member::LocalMember;
+use crate::directory::identity::{IdentityFile, Stage};
+use crate::directory::store::MemberDirectory;
+use crate::error::Error;
+use crate::host::Host;
 
 /// The replicated state of a stopped member. The member cannot start while this value exists.
 pub struct StoppedMember {
@@ -26,7 +26,7 @@ pub struct StoppedMember {
     /// The number of entries at the end of the log that are not known to be committed.
     pub uncommitted_entries: u64,
     applier: Applier,
-    _lock: ReadLock,
+    _lock: Option<ReadLock>,
 }
 
 impl StoppedMember {
@@ -35,9 +35,15 @@ impl StoppedMember {
     /// # Errors
     /// Fails if a member runs on the directory, or if the data is damaged, incomplete or from a later release.
     pub fn read(layout: &Layout, include_uncommitted: bool) -> io::Result<StoppedMember> {
-        let lock = ReadLock::take(layout)?;
-        let document = read_identity(layout)?;
-        let log = StoppedLog::open(&layout.wal(), &layout.snap())?;
+        Self::read_on(&Host::default(), layout, include_uncommitted)
+    }
+
+    /// Like [`StoppedMember::read`], on any host.
+    pub fn read_on(host: &Host, layout: &Layout, include_uncommitted: bool) -> io::Result<StoppedMember> {
+        let lock = host.lock_for_reading(layout)?;
+        let directory = MemberDirectory::open(host, layout).map_err(io::Error::other)?;
+        let document = read_identity(&directory)?;
+        let log = StoppedLog::open_on(directory.raft_files())?;
         let position = log.position()?;
         let is_only_voter = is_only_voter(&position, document.me);
         let last = last_entry(&position, is_only_voter, include_uncommitted);
@@ -71,17 +77,16 @@ impl StoppedMember {
 }
 
 /// Returns the identity of a member whose files belong together.
-fn read_identity(layout: &Layout) -> io::Result<Document> {
-    let local = LocalMember::at(layout, Names::default()).map_err(io::Error::other)?;
-    local.check_release().map_err(|error| io::Error::other(Error::from(error)))?;
-    if let Some(reason) = local.mismatch() {
+fn read_identity(directory: &MemberDirectory) -> io::Result<IdentityFile> {
+    directory.check_release().map_err(|error| io::Error::other(Error::from(error)))?;
+    if let Some(reason) = directory.mismatch() {
         return Err(io::Error::other(reason));
     }
-    match local.document() {
-        Some(Document { recovery: Some(_), .. }) => Err(io::Error::other(
+    match directory.document() {
+        Some(IdentityFile { recovery: Some(_), .. }) => Err(io::Error::other(
             "a recovery was interrupted; start the member or run kvorumctl recover apply again to finish it",
         )),
-        Some(document @ Document { stage: Stage::Member { .. } | Stage::Restored { .. }, .. }) => {
+        Some(document @ IdentityFile { stage: Stage::Member { .. } | Stage::Restored { .. }, .. }) => {
             Ok(document)
         }
         Some(_) => Err(io::Error::other("the member has never joined a cluster, so it has no data")),

@@ -1,4 +1,4 @@
-//! What probes hear of a member that does not run yet: it lives, it is not ready, and why.
+//! The responses to probes before Raft runs: the member is live, and reports why it is not ready.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,18 +8,18 @@ use kvorum_core::membership::Alarm;
 use kvorum_telemetry::health::Facts;
 use kvorum_telemetry::metrics::Metrics;
 
-use super::local_member::LocalMember;
+use crate::status::local_member::LocalMember;
 
-pub(super) struct Starting {
-    pub(super) local: Arc<LocalMember>,
+pub(crate) struct StartingFacts {
+    pub(crate) local: Arc<LocalMember>,
 }
 
-impl Facts for Starting {
+impl Facts for StartingFacts {
     fn has_leader(&self) -> bool {
         false
     }
 
-    /// etcd does not answer at all at this stage, so nobody compares the text.
+    /// etcd serves no probes at this stage, so it has no text to match.
     fn leaderless(&self) -> String {
         self.local.own_report().summary()
     }

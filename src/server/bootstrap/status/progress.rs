@@ -6,10 +6,10 @@ use kvorum_client::{ServerState, Waiting};
 use kvorum_core::reason::ReasonCode;
 use tokio::time::Instant;
 
-use super::local_member::LocalMember;
+use crate::status::local_member::LocalMember;
 
 /// Updates the state on every attempt, and logs the reason only when it changes.
-pub(super) struct ProgressLog {
+pub(crate) struct ProgressLog {
     message: &'static str,
     last_logged: String,
     since: Instant,
@@ -19,11 +19,11 @@ pub(super) struct ProgressLog {
 const QUIET: Duration = Duration::from_secs(2);
 
 impl ProgressLog {
-    pub(super) fn new(message: &'static str) -> ProgressLog {
+    pub(crate) fn new(message: &'static str) -> ProgressLog {
         ProgressLog { message, last_logged: String::new(), since: Instant::now() }
     }
 
-    pub(super) fn report(
+    pub(crate) fn report(
         &mut self,
         local: &LocalMember,
         state: ServerState,
@@ -35,13 +35,13 @@ impl ProgressLog {
     }
 
     /// Reports that the peers reject this data directory.
-    pub(super) fn report_rejected(&mut self, local: &LocalMember, reason: &str, peers: Vec<Waiting>) {
+    pub(crate) fn report_rejected(&mut self, local: &LocalMember, reason: &str, peers: Vec<Waiting>) {
         local.set_failed(ServerState::Safe, ReasonCode::DataLost, reason, peers);
         self.log(local, ServerState::Safe);
     }
 
     /// Reports a refusal that a change on the peers can still lift.
-    pub(super) fn report_refused(
+    pub(crate) fn report_refused(
         &mut self,
         local: &LocalMember,
         code: ReasonCode,

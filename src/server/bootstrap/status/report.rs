@@ -1,20 +1,21 @@
-//! What a member says of its own standing, in every state: `/kvorum/state`.
+//! Builds `/kvorum/state` for a running member.
 
 use std::collections::BTreeMap;
 
-pub(super) use kvorum_client::ServerState;
-use kvorum_client::{Compared, HistoryState, Link, MemberState, RepairState, StandbyState, Waiting};
+use kvorum_client::{
+    Compared, HistoryState, Link, MemberState, RepairState, ServerState, StandbyState, Waiting,
+};
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Position;
 use kvorum_core::types::MemberId;
 
-/// What the running server knows of itself at this moment.
+/// The running server's current status.
 #[derive(Clone, Debug, Default)]
-pub struct Standing {
+pub struct MemberStatus {
     pub is_learner: bool,
     pub is_removed: bool,
-    /// Where it is; who it is is known here.
+    /// The log position. This crate adds the identity.
     pub position: Position,
     pub links: Vec<Link>,
     /// As [`MemberState::managed_membership`].
@@ -35,22 +36,22 @@ pub struct Standing {
     pub feature_level: FeatureLevel,
 }
 
-impl Standing {
-    pub(super) fn has_leader(&self) -> bool {
+impl MemberStatus {
+    pub(crate) fn has_leader(&self) -> bool {
         !self.position.leader.is_empty()
     }
 }
 
-/// The report of a running member; `peers` is what the others said of themselves, asked only without a leader.
-pub(super) fn running(
-    standing: &Standing,
+/// Returns the report. `peers` has the other members' reports, which are fetched only if there is no leader.
+pub(crate) fn running(
+    standing: &MemberStatus,
     members: &[Member],
     peers: &BTreeMap<MemberId, Result<MemberState, String>>,
 ) -> MemberState {
     let position = standing.position.clone();
     let state = match standing {
-        Standing { is_removed: true, .. } => ServerState::Removed,
-        Standing { is_learner: true, .. } => ServerState::Learner,
+        MemberStatus { is_removed: true, .. } => ServerState::Removed,
+        MemberStatus { is_learner: true, .. } => ServerState::Learner,
         _ => ServerState::Voter,
     };
     let report = MemberState {
@@ -81,9 +82,9 @@ pub(super) fn running(
     MemberState { reason, waiting_for, ..report }
 }
 
-/// Why a peer does not take part; None: it does.
-fn absent(member: &Member, said: &Result<MemberState, String>) -> Option<Waiting> {
-    let because = match said {
+/// Returns why a peer is not taking part in elections, or `None` if it is.
+fn absent(member: &Member, reply: &Result<MemberState, String>) -> Option<Waiting> {
+    let because = match reply {
         Err(error) => format!("no response: {error}"),
         Ok(report) => match report.state {
             ServerState::Voter | ServerState::Learner => return None,
@@ -113,7 +114,7 @@ mod tests {
         let safe = MemberState { state: ServerState::Safe, ..MemberState::starting("the disk was lost") };
         let peers =
             BTreeMap::from([(MemberId(2), Ok(safe)), (MemberId(3), Err("connection refused".to_owned()))]);
-        let report = running(&Standing::default(), &members, &peers);
+        let report = running(&MemberStatus::default(), &members, &peers);
         assert_eq!(report.state, ServerState::Voter);
         assert_eq!(
             report.summary(),
@@ -126,7 +127,7 @@ mod tests {
     fn with_a_leader_nothing_is_missing() {
         let position = Position { leader: MemberId(2).to_string(), applied: 7, ..Position::default() };
         let links = vec![Link { member: "2".to_owned(), up: true, settled: false, measured: None }];
-        let standing = Standing { position, links, ..Standing::default() };
+        let standing = MemberStatus { position, links, ..MemberStatus::default() };
         let report = running(&standing, &[member(1, "a")], &BTreeMap::new());
         let json = serde_json::to_value(&report).expect("a report is JSON");
         assert_eq!(json["state"], "voter");

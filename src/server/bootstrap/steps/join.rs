@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
-use http::Method;
-use kvorum_client::Waiting;
+use kvorum_client::{ServerState, Waiting};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::reason::ReasonCode;
@@ -18,30 +16,21 @@ use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use tokio::time::sleep;
 
-use super::error::StartError;
-use super::first_start::FirstStart;
-use super::handshake::{self, Heard, Hello, Missing, Purpose, Verdict};
-use super::identity::{Document, Nonce, Planned, Stage};
-use super::initial_members::InitialMembers;
-use super::local_member::LocalMember;
-use super::new_cluster::{say_hello, settle};
-use super::progress::ProgressLog;
-use super::report::ServerState;
-use super::routes::{CLUSTER_ID_HEADER, EPOCH_HEADER, MEMBERS_PATH, from_etcd};
-use super::source;
+use crate::decide::handshake;
+use crate::decide::handshake::{Blocker, Decision, Handshake, Purpose, Reply};
+use crate::directory::identity::{DirectoryId, IdentityFile, InitialMember, Stage};
+use crate::error::StartError;
+use crate::flags::BootstrapFlags;
+use crate::members::initial_members::InitialMembers;
+use crate::members::source;
+use crate::peers::client::{MemberList, ask_members, send_handshake};
+use crate::status::local_member::LocalMember;
+use crate::status::progress::ProgressLog;
 
 const PAUSE: Duration = Duration::from_millis(500);
-const LIST_WITHIN: Duration = Duration::from_secs(3);
 
-/// A running cluster as one of its members tells it.
-struct Running {
-    cluster: ClusterId,
-    epoch: Epoch,
-    members: Vec<Member>,
-}
-
-/// Joins as the member that a cluster of the plan's other members told us to be.
-pub(super) async fn join_invited(
+/// Joins under the member ID from a peer's invitation.
+pub(crate) async fn join_invited(
     local: &Arc<LocalMember>,
     initial: &InitialMembers,
     cluster: ClusterId,
@@ -52,11 +41,11 @@ pub(super) async fn join_invited(
     register_with_voters(local, initial).await
 }
 
-/// Joins by `existing`: from an empty disk, or going on with what an earlier start found out.
-pub(super) async fn join(
+/// Joins from an empty directory, or resumes an interrupted join.
+pub(crate) async fn join(
     local: &Arc<LocalMember>,
     initial: &InitialMembers,
-    resume: Option<Document>,
+    resume: Option<IdentityFile>,
 ) -> Result<(), StartError> {
     if resume.is_none_or(|document| document.stage != Stage::Joining) {
         let (running, me) = find_own_id(local, initial).await?;
@@ -65,17 +54,17 @@ pub(super) async fn join(
     register_with_voters(local, initial).await
 }
 
-/// Returns once a running cluster that the flags lead to does not list the founder that this disk was to be by
-/// `begun`: then what was half done counts for nothing, and that is the cluster to join.
-pub(super) async fn wait_for_other_cluster(
+/// Waits until the flags lead to a running cluster that does not list the member of the interrupted bootstrap. That
+/// bootstrap is then abandoned.
+pub(crate) async fn wait_for_other_cluster(
     local: &Arc<LocalMember>,
-    first: &FirstStart,
-    begun: &InitialMembers,
+    flags: &BootstrapFlags,
+    resumed: &InitialMembers,
 ) -> Result<InitialMembers, StartError> {
-    let (cluster, me) = (begun.plan().cluster(), begun.me());
-    let initial = source::resolve(local, first).await?;
+    let (cluster, me) = (resumed.plan().cluster(), resumed.me());
+    let initial = source::resolve(local, flags).await?;
     loop {
-        if let Ok(running) = ask_anyone(local, &initial).await
+        if let Ok(running) = ask_any_peer(local, &initial).await
             && (running.cluster != cluster || running.members.iter().all(|member| member.id != me))
         {
             return Ok(initial);
@@ -91,30 +80,31 @@ fn begin(
     epoch: Epoch,
     me: MemberId,
 ) -> Result<(), StartError> {
-    let document = Document::joining(cluster, epoch, me, initial.name.clone(), Nonce(rand::random()));
-    local.update(|_| ((), Some(document)))?;
+    let document =
+        IdentityFile::joining(cluster, epoch, me, initial.name.clone(), DirectoryId(local.host.random()));
+    local.directory.replace(document)?;
     Ok(())
 }
 
-/// Waits until a listed peer tells the member list, and finds this member in it by its URLs.
+/// Waits for a peer's member list, and finds this member in it by its URLs.
 async fn find_own_id(
     local: &Arc<LocalMember>,
     initial: &InitialMembers,
-) -> Result<(Running, MemberId), StartError> {
+) -> Result<(MemberList, MemberId), StartError> {
     if initial.cluster.len() < 2 {
         let text = "cannot fetch cluster info from peer urls: --initial-cluster lists no other member";
         return Err(StartError::invalid_config(text.to_owned()));
     }
     let mut log = ProgressLog::new("waiting to join the cluster");
     loop {
-        match ask_anyone(local, initial).await {
+        match ask_any_peer(local, initial).await {
             Ok(running) => {
-                if let Some(me) = added_here(initial, &running) {
+                if let Some(me) = find_added_member(initial, &running) {
                     return Ok((running, me));
                 }
-                // Whoever told that may lag, and have yet to hear of this member.
-                for other in ask_everyone(local, initial).await {
-                    if let Some(me) = added_here(initial, &other) {
+                // That peer may not have applied the addition yet.
+                for other in ask_all_peers(local, initial).await {
+                    if let Some(me) = find_added_member(initial, &other) {
                         return Ok((other, me));
                     }
                 }
@@ -136,20 +126,23 @@ async fn find_own_id(
     }
 }
 
-/// The member list of the first listed peer that tells one.
-async fn ask_anyone(local: &Arc<LocalMember>, initial: &InitialMembers) -> Result<Running, Vec<Waiting>> {
-    let mut silent = Vec::new();
+/// Returns the member list of the first peer that has one.
+async fn ask_any_peer(
+    local: &Arc<LocalMember>,
+    initial: &InitialMembers,
+) -> Result<MemberList, Vec<Waiting>> {
+    let mut unreachable = Vec::new();
     for (name, urls) in others(initial) {
         match ask_peer(local, name, urls).await {
             Ok(running) => return Ok(running),
-            Err(waiting) => silent.extend(waiting),
+            Err(waiting) => unreachable.extend(waiting),
         }
     }
-    Err(silent)
+    Err(unreachable)
 }
 
-/// The member lists of all listed peers that tell one.
-async fn ask_everyone(local: &Arc<LocalMember>, initial: &InitialMembers) -> Vec<Running> {
+/// Returns the member list of each peer that has one.
+async fn ask_all_peers(local: &Arc<LocalMember>, initial: &InitialMembers) -> Vec<MemberList> {
     let asked = others(initial).map(|(name, urls)| ask_peer(local, name, urls));
     join_all(asked).await.into_iter().flatten().collect()
 }
@@ -158,44 +151,24 @@ fn others(initial: &InitialMembers) -> impl Iterator<Item = (&str, &[HostUrl])> 
     initial.cluster.iter().filter(|(name, _)| *name != initial.name)
 }
 
-/// By the first of its URLs that answers.
-async fn ask_peer(local: &LocalMember, name: &str, urls: &[HostUrl]) -> Result<Running, Vec<Waiting>> {
-    let mut silent = Vec::new();
+/// Tries each of the peer's URLs until one responds.
+async fn ask_peer(local: &LocalMember, name: &str, urls: &[HostUrl]) -> Result<MemberList, Vec<Waiting>> {
+    let mut unreachable = Vec::new();
     for url in urls {
         match ask_members(local, url).await {
             Ok(running) => return Ok(running),
             Err(why) => {
                 let waiting = Waiting::new(MemberId(0), name, vec![url.to_string()], why);
-                silent.push(Waiting { member: String::new(), ..waiting });
+                unreachable.push(Waiting { member: String::new(), ..waiting });
             }
         }
     }
-    Err(silent)
+    Err(unreachable)
 }
 
-async fn ask_members(local: &LocalMember, url: &HostUrl) -> Result<Running, String> {
-    let response = local.http.ask(url, Method::GET, MEMBERS_PATH, Bytes::new(), LIST_WITHIN).await?;
-    if response.status != 200 {
-        return Err(String::from_utf8_lossy(&response.body).trim().to_owned());
-    }
-    let header = |name: &str| response.headers.get(name).and_then(|value| value.to_str().ok());
-    let cluster = header(CLUSTER_ID_HEADER).and_then(|id| id.parse().ok());
-    // Without the header it is a member of another version, which knows of no recoveries.
-    let epoch: Option<Epoch> = header(EPOCH_HEADER).unwrap_or("0").parse().ok();
-    let members: Option<Vec<Member>> = serde_json::from_slice::<Vec<serde_json::Value>>(&response.body)
-        .ok()
-        .and_then(|list| list.iter().map(from_etcd).collect());
-    match (cluster, epoch, members) {
-        (Some(cluster), Some(epoch), Some(members)) if !members.is_empty() => {
-            Ok(Running { cluster, epoch, members })
-        }
-        _ => Err(format!("{MEMBERS_PATH} returned no member list")),
-    }
-}
-
-/// The member that was added for this very place and never ran. Others may have come and gone since the flags were
-/// written, which etcd refuses.
-fn added_here(initial: &InitialMembers, running: &Running) -> Option<MemberId> {
+/// Returns the unstarted member with this member's URLs. Unlike etcd, it tolerates other changes since the flags were
+/// written.
+fn find_added_member(initial: &InitialMembers, running: &MemberList) -> Option<MemberId> {
     let own: BTreeSet<String> =
         initial.cluster.urls_of(&initial.name)?.iter().map(ToString::to_string).collect();
     let is_here = |member: &&Member| {
@@ -209,7 +182,7 @@ fn added_here(initial: &InitialMembers, running: &Running) -> Option<MemberId> {
 async fn match_members(
     local: &LocalMember,
     initial: &InitialMembers,
-    running: &Running,
+    running: &MemberList,
 ) -> Result<MemberId, StartError> {
     let listed = &initial.cluster;
     let shown: Vec<String> =
@@ -230,7 +203,7 @@ async fn match_members(
         let mut found = None;
         let mut problem = "none".to_owned();
         for (name, candidate) in listed.iter() {
-            match local.http.same_places(&urls, candidate).await {
+            match local.host.http.same_addresses(&urls, candidate).await {
                 Ok(true) => found = Some(name),
                 Ok(false) => {}
                 Err(error) => problem = error,
@@ -249,11 +222,11 @@ async fn match_members(
     me.ok_or_else(|| refused("this member is not in the member list; add it to the cluster first"))
 }
 
-/// Tells the cluster's members that this disk is the one, until enough of them have noted it.
+/// Repeats the handshake until a majority of the voters has recorded this directory.
 async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers) -> Result<(), StartError> {
     let mut log = ProgressLog::new("waiting for the cluster to accept this member");
     loop {
-        match ask_anyone(local, initial).await {
+        match ask_any_peer(local, initial).await {
             Ok(running) => {
                 if let Some(done) = try_register(local, &running, &mut log).await? {
                     return Ok(done);
@@ -270,30 +243,30 @@ async fn register_with_voters(local: &Arc<LocalMember>, initial: &InitialMembers
 
 async fn try_register(
     local: &Arc<LocalMember>,
-    running: &Running,
+    running: &MemberList,
     log: &mut ProgressLog,
 ) -> Result<Option<()>, StartError> {
-    let Some(mine) = local.document() else { return Ok(None) };
+    let Some(mine) = local.directory.document() else { return Ok(None) };
     let others: Vec<&Member> = running.members.iter().filter(|member| member.id != mine.me).collect();
     let ask = |member: &&Member| {
-        let hello = Hello::new(&mine, member.id, Purpose::Join);
+        let hello = Handshake::new(&mine, member.id, Purpose::Join);
         let urls = member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()).collect();
-        let peer = Planned { id: member.id, peer_urls: urls };
+        let peer = InitialMember { id: member.id, peer_urls: urls };
         let local = local.clone();
-        async move { (peer.id, say_hello(&local, &peer, &hello).await) }
+        async move { (peer.id, send_handshake(&local, &peer, &hello).await) }
     };
-    let heard: BTreeMap<MemberId, Heard> = join_all(others.iter().map(ask)).await.into_iter().collect();
-    match handshake::judge_joining(&mine, &running.members, &heard) {
-        Verdict::Join { .. } | Verdict::Form(_) | Verdict::Follow(_) => {
-            settle(local)?;
+    let replies: BTreeMap<MemberId, Reply> = join_all(others.iter().map(ask)).await.into_iter().collect();
+    match handshake::decide_join(&mine, &running.members, &replies) {
+        Decision::Join { .. } | Decision::Create(_) | Decision::Follow(_) => {
+            local.directory.enter_cluster()?;
             return Ok(Some(()));
         }
-        Verdict::DuplicateName(why) => return Err(StartError::Refused(ReasonCode::DuplicateName, why)),
-        Verdict::StayOut(missing) => {
+        Decision::DuplicateName(why) => return Err(StartError::Refused(ReasonCode::DuplicateName, why)),
+        Decision::Rejected(missing) => {
             let reason = "the cluster rejected this data directory";
             log.report_rejected(local, reason, waiting(&missing, &running.members));
         }
-        Verdict::Wait(missing) => {
+        Decision::Wait(missing) => {
             let reason = "waiting for a majority of the voters to accept this member";
             log.report(local, ServerState::Starting, reason, waiting(&missing, &running.members));
         }
@@ -301,8 +274,8 @@ async fn try_register(
     Ok(None)
 }
 
-fn waiting(missing: &[Missing], members: &[Member]) -> Vec<Waiting> {
-    let describe = |missing: &Missing| {
+fn waiting(missing: &[Blocker], members: &[Member]) -> Vec<Waiting> {
+    let describe = |missing: &Blocker| {
         let member = members.iter().find(|member| member.id == missing.member);
         let (name, urls) =
             member.map(|member| (member.name.as_str(), member.peer_urls.clone())).unwrap_or_default();

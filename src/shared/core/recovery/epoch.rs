@@ -1,15 +1,13 @@
-//! Which life of a cluster this is. Every recovery begins a new one, and members of different
-//! epochs refuse each other, so that an old majority that comes back meets nobody.
+//! Epochs fence a recovered cluster from its old members. Each recovery begins a new one, and members refuse peers
+//! of any other.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Counts the recoveries of a cluster and names the plan of the last one. Two recoveries that
-/// nobody told of each other have the same counter and different plans: epochs are compared for
-/// equality, never by size. Written `COUNTER` for a cluster that was never recovered (0), else
-/// `COUNTER-PLAN`.
+/// The number of recoveries and the ID of the latest plan, written `0` or `COUNTER-PLAN`. Two independent recoveries
+/// have the same counter and different plans, so epochs are not ordered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Epoch {
@@ -22,7 +20,7 @@ pub struct Epoch {
 #[serde(into = "String", try_from = "String")]
 pub struct PlanId(String);
 
-/// What is wrong with an epoch or a plan's name.
+/// An invalid epoch or plan ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanIdError {
     #[error("plan {0:?}: must be 1 to {PLAN_ID_MAX} lower-case letters and digits")]
@@ -35,23 +33,23 @@ const PLAN_ID_MAX: usize = 40;
 const PLAN_EXAMPLE: &str = "7f3c09";
 
 impl Epoch {
-    /// The life that this plan begins after this one.
+    /// Returns the epoch that `plan` begins after this one.
     #[must_use]
     pub fn next(&self, plan: PlanId) -> Epoch {
         Epoch { counter: self.counter + 1, plan: Some(plan) }
     }
 
-    /// Recoveries so far.
+    /// Returns the number of recoveries.
     pub fn counter(&self) -> u64 {
         self.counter
     }
 
-    /// The cluster was never recovered.
+    /// Returns whether the cluster has never been recovered.
     pub fn is_first(&self) -> bool {
         self.plan.is_none()
     }
 
-    /// The plan that began it; `None` for a cluster as it was founded.
+    /// Returns the plan that began this epoch, or `None` for the first.
     pub fn plan(&self) -> Option<&PlanId> {
         self.plan.as_ref()
     }

@@ -1,10 +1,30 @@
-//! What server, `kvorumctl` and operator share of the way back after a lost majority: who may be
-//! the source, what is said of the loss, and the token that lets one disk begin anew. Pure.
+//! Plans a recovery from quorum loss. The server, `kvorumctl` and the operator share it. Does no I/O.
 //!
-//! ```text
-//! positions of the disks that are left ──> a plan: source, verdict, what is given up
-//! plan ──> one Token for the source's disk ──> the server does it once, in a new Epoch
-//! ```
+//! [`plan()`] takes the [`Position`] of each surviving data directory, and chooses one as the *source*. Its [`Token`] lets
+//! that directory force a single-member cluster, once, in a new [`Epoch`].
+//!
+//! # Invariants
+//!
+//! 1. There is no plan while a quorum of the old cluster can still start.
+//! 2. The source's log contains every entry that an intact survivor knows to be committed. Among such logs it has the
+//!    highest last entry, by term and then index, and all of it is kept.
+//! 3. The verdict is [`Verdict::Lossless`] only if the intact survivors overlap every quorum that the cluster has had.
+//!    With 2, the source then has every acknowledged write.
+//! 4. Any other plan skips [`BUMP`] revisions or more, so that no client sees a revision twice.
+//! 5. The plan ID is a hash of the plan's inputs, and is part of the new epoch. Members refuse peers of another epoch.
+//!
+//! # Example
+//!
+//! Two of four voters survive. A quorum is three, so every acknowledged write is on at least one of them.
+//!
+//! | Survivor | Last entry (term.index) | Known to be committed |
+//! |---|---|---|
+//! | `a` | 2.7 | 2.7 |
+//! | `b` | 2.9 | 2.5 |
+//!
+//! The source is `b`, although `a` has the higher commit index: entry 2.9 may have been acknowledged by `b` and the two
+//! lost voters. The plan is lossless if the [`Evidence`] shows that those four were the voters. With one survivor of
+//! three, the lost two may have acknowledged anything, so the plan bumps the revision.
 
 mod epoch;
 mod plan;
@@ -13,7 +33,14 @@ mod token;
 mod verdict;
 
 pub use epoch::{Epoch, PlanId, PlanIdError};
-pub use plan::{BUMP, Diverging, Known, Plan, Recorded, Refusal, Survivor, plan, quorum};
+pub use plan::{
+    BUMP, DivergingTail as Diverging, Evidence as Known, Plan, PlanError as Refusal,
+    RecordedMembership as Recorded, Survivor, plan, quorum,
+};
+#[doc(hidden)]
+pub use plan::{DivergingTail, Evidence, PlanError, RecordedMembership};
 pub use position::{CHECKSUM_OK, CHECKSUM_UNCHECKED, Config, Position};
 pub use token::{BUMP_MAX, LogId, Token, TokenError};
-pub use verdict::{Doubt, Verdict};
+#[doc(hidden)]
+pub use verdict::LossRisk;
+pub use verdict::{LossRisk as Doubt, Verdict};

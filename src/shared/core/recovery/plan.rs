@@ -1,12 +1,7 @@
-//! From the disks that are left to one plan, or to the reason why there is none. Pure.
+//! Chooses the source of a recovery, or explains why there is no plan.
 //!
-//! Who may be the source: a survivor whose log holds every survivor's committed and applied entry;
-//! among those the one with the greatest last entry, tail included. The greatest last entry alone can
-//! pick a log without a committed entry; the greatest commit alone can pick one without an entry that
-//! was acknowledged and that a survivor has on its disk.
-//!
-//! A damaged disk is the source only where no whole one can be, or where a person names it: nobody can tell what
-//! stood in the part that cannot be read, so that something may be lost whatever else is known.
+//! A damaged directory is the source only if no intact one is eligible, or if the user names it. Its unreadable part may
+//! have held anything, so such a plan is never lossless.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,87 +11,85 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use super::epoch::{Epoch, PlanId};
 use super::position::Position;
 use super::token::{BUMP_MAX, LogId, Token};
-use super::verdict::{Doubt, Verdict, verdict};
+use super::verdict::{LossRisk, Verdict, verdict};
 use crate::types::{LogIndex, MemberId};
 
-/// Revisions that are left out when something may be missing: more than a cluster writes between the
-/// last entry of any disk that is left and the loss, so that no client sees a revision twice. Each life leaves out twice
-/// as many as the one before, that is more than all of these together: one of them may have been lost whole.
+/// The revisions to skip if writes may be lost. It exceeds what a cluster writes between a survivor's last entry and
+/// the failure. It doubles with each epoch, because a whole epoch may have been lost with its own bump.
 pub const BUMP: u64 = 1_000_000_000;
 
-/// A member whose disk is there and does not change any more.
+/// A stopped member whose data directory has survived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survivor {
     pub name: String,
     pub position: Position,
 }
 
-/// The membership as it was written down while a majority served.
+/// The membership that the operator recorded while the cluster had quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recorded {
-    /// The entry of the log that made it.
+pub struct RecordedMembership {
+    /// The index of its log entry.
     pub index: LogIndex,
     /// In hex.
     pub voters: BTreeSet<String>,
-    /// A change of it had been begun and was not seen to end.
+    /// A membership change had begun, and was not seen to end.
     pub changing: bool,
 }
 
-/// What is known beside the disks that are left. Members stand by their identity in hex.
+/// What is known about the cluster apart from the survivors. Member IDs are in hex.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
-    pub recorded: Option<Recorded>,
-    /// Since before the membership was recorded the servers refuse changes of it by anybody but whoever
-    /// recorded it.
+pub struct Evidence {
+    pub recorded: Option<RecordedMembership>,
+    /// The servers have refused manual membership changes since before the record was made.
     pub refuses_by_hand: bool,
-    /// The servers did not sync what they wrote, or may not have.
+    /// The servers may have run with `--unsafe-no-fsync`.
     pub unsynced: bool,
-    /// Disks that are in use, by name, of members that the record does not know.
+    /// The names of volumes in use whose members are not in the record.
     pub unrecorded: BTreeSet<String>,
-    /// What else is left of the cluster knows later things than the record: it was restored, or lost.
+    /// The record is older than other remains of the cluster, because it was restored or lost.
     pub outdated_record: bool,
-    /// Survivors, by name, whose volume is another one than was recorded: a copy may be an old one.
+    /// The names of survivors whose volumes are not the recorded ones, and may be old copies.
     pub other_volumes: BTreeSet<String>,
-    /// Members that are not among the survivors and of which nobody knows whether they come back.
+    /// Unreachable members, which may return.
     pub unknown: BTreeSet<String>,
-    /// Those of whom a person says that they do not.
+    /// The members that the user has declared lost.
     pub treated_as_lost: BTreeSet<String>,
-    /// The name of the survivor that a person wants as source.
+    /// The name of the source that the user has chosen.
     pub source: Option<String>,
-    /// The last life of the cluster that is known to have been begun.
+    /// The latest epoch that is known to have begun.
     pub epoch: Epoch,
-    /// Damaged disks of a later life than that of the survivors; a person may name one as source.
+    /// Damaged directories of a later epoch than the survivors'. The user may choose one as the source.
     pub later: Vec<Survivor>,
-    /// Why members did not begin the cluster anew although they were told to.
+    /// Why members have refused earlier recovery tokens.
     pub refused: BTreeSet<String>,
-    /// Where the source of the last recovery stood, which began that epoch.
+    /// The last entry of the source that began that epoch.
     pub not_below: Option<LogId>,
 }
 
-/// How the cluster is to begin anew. Its name is made from all the rest: equal plans have equal names.
+/// A recovery plan. Equal plans have equal IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub id: PlanId,
-    /// The life of the cluster that ends: of no disk that is left, perhaps.
+    /// The epoch that ends. It may be later than the survivors'.
     pub epoch: Epoch,
-    /// The only member of the next one, with all that its log holds.
+    /// The only member of the next epoch, with its whole log.
     pub source: Survivor,
-    /// In the order of their names, the source among them.
+    /// In order of name, including the source.
     pub survivors: Vec<Survivor>,
-    /// The voters by which a majority is counted, in hex.
+    /// The voters of the last known membership, in hex.
     pub voters: BTreeSet<String>,
-    /// Of those, the ones that are given up: neither the source nor with a disk that is whole.
+    /// The voters that are discarded, because they are neither intact nor the source.
     pub absent: BTreeSet<String>,
     pub verdict: Verdict,
-    /// Tails of other disks that the source does not have.
-    pub diverging: Vec<Diverging>,
+    /// The entries of other survivors that the source lacks.
+    pub diverging: Vec<DivergingTail>,
     /// As [`Token::bump`].
     pub bump: u64,
 }
 
-/// The end of a log that the source does not hold. It stays on its disk and nowhere else.
+/// The end of a survivor's log that the source lacks. The recovery discards it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Diverging {
+pub struct DivergingTail {
     pub name: String,
     /// Its first entry.
     pub from: LogIndex,
@@ -105,32 +98,32 @@ pub struct Diverging {
 
 /// Why there is no plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// Of no disk is known where it stands.
+pub enum PlanError {
+    /// No survivor has reported its position.
     NoSurvivor,
-    /// The survivors are not of one cluster in one life.
+    /// The survivors belong to different clusters or epochs.
     Differ { what: &'static str, one: String, other: String },
-    /// The disks that are left suffice for an ordinary restart.
+    /// The survivors can form a quorum with an ordinary restart.
     MajorityIsThere { whole: usize, voters: usize },
-    /// Members of whom nothing is known could make up a majority with those that are left.
+    /// Unreachable members could form a quorum with the survivors.
     MajorityMayReturn { unknown: BTreeSet<String> },
-    /// No member is known whose disk is whole, and those of whom nothing is known may have whole ones.
+    /// No survivor is intact, but an unreachable member may be.
     WholeMayReturn { unknown: BTreeSet<String> },
-    /// No disk of a member is left that a cluster could begin from.
+    /// No survivor is eligible as the source.
     NoneFit,
-    /// The one that a person names is not among those that may be the source.
+    /// The survivor that the user has chosen is not eligible.
     NotFit { named: String, why: &'static str },
-    /// The cluster had been further at the last recovery.
+    /// The best log ends before the source of the previous recovery did, so it is an old copy.
     Backwards { source: String, last: LogId, not_below: LogId },
 }
 
 impl Plan {
-    /// The life of the cluster that it begins.
+    /// Returns the epoch that this plan begins.
     pub fn next_epoch(&self) -> Epoch {
         self.epoch.next(self.id.clone())
     }
 
-    /// What lets the source's disk begin anew; `None` when its identity or its disk cannot be read.
+    /// Returns the source's token, or `None` if its IDs are unknown.
     pub fn token(&self) -> Option<Token> {
         let position = &self.source.position;
         Some(Token {
@@ -143,51 +136,51 @@ impl Plan {
     }
 }
 
-/// Voters that have to agree.
+/// Returns the size of a majority.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// The plan for these disks.
+/// Plans a recovery from these survivors.
 ///
 /// # Errors
-/// Why there is none.
-pub fn plan(survivors: &[Survivor], known: &Known) -> Result<Plan, Refusal> {
+/// The reason why there is no plan.
+pub fn plan(survivors: &[Survivor], known: &Evidence) -> Result<Plan, PlanError> {
     let mut survivors = survivors.to_vec();
     survivors.sort_by(|a, b| a.name.cmp(&b.name));
-    let found = one_life(&survivors)?;
-    // Another life was begun after theirs, and nothing is left of it: however many they are, they do not go on by
-    // themselves as if it had never been.
-    let lost_life =
+    let found = common_epoch(&survivors)?;
+    // A later epoch has begun and is lost. Even a quorum of these survivors must not resume without a revision bump.
+    let lost_epoch =
         known.epoch.plan().filter(|_| found != known.epoch && found.counter() <= known.epoch.counter());
     let membership = membership(&survivors, known);
     let voters = &membership.voters;
-    if lost_life.is_none() {
-        majority_is_gone(&survivors, &membership, known)?;
+    if lost_epoch.is_none() {
+        check_quorum_is_lost(&survivors, &membership, known)?;
     }
-    let fit: Vec<_> = survivors.iter().filter(|survivor| is_fit(survivor, &survivors, &membership)).collect();
+    let fit: Vec<_> =
+        survivors.iter().filter(|survivor| is_eligible(survivor, &survivors, &membership)).collect();
     let source = source(&fit, known)?;
-    // A damaged one ends where the damage begins; that is said, and no sign of an old copy.
+    // A damaged log ends at the damage, which is no sign of an old copy.
     if let Some(not_below) = known.not_below.filter(|_| found == known.epoch && source.position.is_whole())
         && source.position.last() < not_below
     {
         let (source, last) = (source.name.clone(), source.position.last());
-        return Err(Refusal::Backwards { source, last, not_below });
+        return Err(PlanError::Backwards { source, last, not_below });
     }
     let mut verdict = verdict(&survivors, source, voters, known);
-    match lost_life {
-        Some(plan) => verdict.doubt(Doubt::LostLife { plan: plan.clone() }),
+    match lost_epoch {
+        Some(plan) => verdict.add_risk(LossRisk::LostLife { plan: plan.clone() }),
         None if found == known.epoch => {}
-        None => verdict.doubt(Doubt::OtherLife { found: found.clone(), known: known.epoch.clone() }),
+        None => verdict.add_risk(LossRisk::OtherLife { found: found.clone(), known: known.epoch.clone() }),
     }
     let is_greater = |other: &&&Survivor| {
         let (other, source) = (&other.position, &source.position);
         other.last() > source.last() && (other.is_whole() || !source.is_whole())
     };
     if let Some(greater) = fit.iter().find(is_greater) {
-        verdict.doubt(Doubt::GreaterLog { source: source.name.clone(), greater: greater.name.clone() });
+        verdict.add_risk(LossRisk::GreaterLog { source: source.name.clone(), greater: greater.name.clone() });
     }
-    let epoch = if lost_life.is_some() { known.epoch.clone() } else { found };
+    let epoch = if lost_epoch.is_some() { known.epoch.clone() } else { found };
     let whole = survivors.iter().filter(|survivor| survivor.position.is_whole());
     let held: BTreeSet<_> = whole.chain([source]).map(|survivor| &survivor.position.member_id).collect();
     let absent = voters.iter().filter(|voter| !held.contains(voter)).cloned().collect();
@@ -203,11 +196,11 @@ fn bump_after(epoch: &Epoch) -> u64 {
     (BUMP << epoch.counter().min(30)).min(BUMP_MAX)
 }
 
-/// All survivors are of the same cluster in the same life.
-fn one_life(survivors: &[Survivor]) -> Result<Epoch, Refusal> {
-    let first = survivors.first().ok_or(Refusal::NoSurvivor)?;
+/// Returns the survivors' epoch, if they all have the same cluster ID and epoch.
+fn common_epoch(survivors: &[Survivor]) -> Result<Epoch, PlanError> {
+    let first = survivors.first().ok_or(PlanError::NoSurvivor)?;
     for other in survivors {
-        let differ = |what| Refusal::Differ { what, one: first.name.clone(), other: other.name.clone() };
+        let differ = |what| PlanError::Differ { what, one: first.name.clone(), other: other.name.clone() };
         if other.position.cluster_id != first.position.cluster_id {
             return Err(differ("cluster"));
         }
@@ -218,7 +211,7 @@ fn one_life(survivors: &[Survivor]) -> Result<Epoch, Refusal> {
     Ok(first.position.epoch.clone())
 }
 
-/// The last membership that anybody knows of.
+/// The latest membership in any survivor's log or in the record.
 struct Membership {
     index: LogIndex,
     voters: BTreeSet<String>,
@@ -232,7 +225,7 @@ impl Membership {
     }
 }
 
-fn membership(survivors: &[Survivor], known: &Known) -> Membership {
+fn membership(survivors: &[Survivor], known: &Evidence) -> Membership {
     let newest = survivors.iter().map(|survivor| &survivor.position.config);
     let newest = newest.max_by_key(|config| (config.term, config.index)).cloned().unwrap_or_default();
     let recorded = known.recorded.as_ref().filter(|recorded| recorded.index.0 > newest.index);
@@ -247,12 +240,17 @@ fn membership(survivors: &[Survivor], known: &Known) -> Membership {
     }
 }
 
-/// Nothing can bring the old majority back.
-fn majority_is_gone(survivors: &[Survivor], membership: &Membership, known: &Known) -> Result<(), Refusal> {
+/// Fails if a quorum of the old cluster can still start.
+fn check_quorum_is_lost(
+    survivors: &[Survivor],
+    membership: &Membership,
+    known: &Evidence,
+) -> Result<(), PlanError> {
     let voters = &membership.voters;
-    let whole = whole_voters(survivors, voters);
+    // A copy never starts in its epoch, so it cannot be part of that majority.
+    let whole = count_intact_voters(survivors.iter().filter(|survivor| !survivor.position.copied), voters);
     if whole >= quorum(voters.len()) {
-        return Err(Refusal::MajorityIsThere { whole, voters: voters.len() });
+        return Err(PlanError::MajorityIsThere { whole, voters: voters.len() });
     }
     let held: BTreeSet<_> = survivors.iter().map(|survivor| &survivor.position.member_id).collect();
     let unknown = known.unknown.difference(&known.treated_as_lost);
@@ -261,25 +259,27 @@ fn majority_is_gone(survivors: &[Survivor], membership: &Membership, known: &Kno
     let is_whole = |survivor: &Survivor| survivor.position.is_whole() && membership.lists(survivor);
     match unknown.len() {
         0 => Ok(()),
-        more if whole + more >= quorum(voters.len()) => Err(Refusal::MajorityMayReturn { unknown }),
+        more if whole + more >= quorum(voters.len()) => Err(PlanError::MajorityMayReturn { unknown }),
         _ if known.source.is_none() && !survivors.iter().any(is_whole) => {
-            Err(Refusal::WholeMayReturn { unknown })
+            Err(PlanError::WholeMayReturn { unknown })
         }
         _ => Ok(()),
     }
 }
 
-/// Voters whose disk was read from end to end; two copies of one are one.
-pub(super) fn whole_voters(survivors: &[Survivor], voters: &BTreeSet<String>) -> usize {
-    let whole = survivors.iter().filter(|survivor| survivor.position.is_whole());
+/// Counts the voters with an intact directory. Two copies of one directory count once.
+pub(super) fn count_intact_voters<'a>(
+    survivors: impl IntoIterator<Item = &'a Survivor>,
+    voters: &BTreeSet<String>,
+) -> usize {
+    let whole = survivors.into_iter().filter(|survivor| survivor.position.is_whole());
     let whole: BTreeSet<_> = whole.map(|survivor| &survivor.position.member_id).collect();
     whole.into_iter().filter(|member| voters.contains(*member)).count()
 }
 
-/// It holds what any survivor knows to be committed whose disk is whole; what can be read of others may reach
-/// further, and is given up then, unless the source is one of these itself. A learner may be the source, too, once it
-/// has got so much of the log that it belongs to the cluster by that.
-fn is_fit(survivor: &Survivor, survivors: &[Survivor], membership: &Membership) -> bool {
+/// Returns whether the survivor may be the source: its log lists it as a voter or learner, and has every entry that an
+/// intact survivor knows to be committed. A damaged source must also cover the other damaged ones.
+fn is_eligible(survivor: &Survivor, survivors: &[Survivor], membership: &Membership) -> bool {
     let position = &survivor.position;
     let holds = |other: &Survivor| {
         let other = &other.position;
@@ -290,36 +290,36 @@ fn is_fit(survivor: &Survivor, survivors: &[Survivor], membership: &Membership) 
     belongs && position.can_be_source() && survivors.iter().all(holds)
 }
 
-/// Whole before damaged; then the greatest last entry; then the greatest commit; then the first name.
-fn source<'a>(fit: &[&'a Survivor], known: &Known) -> Result<&'a Survivor, Refusal> {
+/// Prefers an intact directory, then the highest last entry, the highest commit index, and the first name.
+fn source<'a>(fit: &[&'a Survivor], known: &Evidence) -> Result<&'a Survivor, PlanError> {
     if let Some(named) = &known.source {
         let found = fit.iter().find(|survivor| survivor.name == *named);
         let why = "choose a survivor with a usable volume whose log contains all known committed entries";
-        return found.copied().ok_or_else(|| Refusal::NotFit { named: named.clone(), why });
+        return found.copied().ok_or_else(|| PlanError::NotFit { named: named.clone(), why });
     }
     let reach = |survivor: &Survivor| (survivor.position.last(), survivor.position.committed());
     let key = |survivor: &&Survivor| (survivor.position.is_whole(), reach(survivor));
-    fit.iter().rev().copied().max_by_key(key).ok_or(Refusal::NoneFit)
+    fit.iter().rev().copied().max_by_key(key).ok_or(PlanError::NoneFit)
 }
 
-/// What the source lacks of the other's log.
-fn diverging(source: &Survivor, other: &Survivor) -> Option<Diverging> {
+/// Returns the part of the other's log that the source lacks.
+fn diverging(source: &Survivor, other: &Survivor) -> Option<DivergingTail> {
     let last = other.position.last();
     if source.position.holds(last) {
         return None;
     }
     let from = LogIndex(common(&source.position, &other.position) + 1);
-    Some(Diverging { name: other.name.clone(), from, last })
+    Some(DivergingTail { name: other.name.clone(), from, last })
 }
 
-/// The last index up to which both logs are the same.
+/// Returns the last index at which both logs agree.
 fn common(one: &Position, other: &Position) -> u64 {
     let committed = one.committed.min(other.committed);
     let mut at = one.last_index.min(other.last_index);
     while at > committed {
         match (run(one, at), run(other, at)) {
             (Some(a), Some(b)) if a.term == b.term => return at,
-            // Within these runs nothing is equal; before the later of them something may be.
+            // The logs differ in these two terms, but may agree before the later one began.
             (Some(a), Some(b)) => at = a.index.max(b.index).0 - 1,
             _ => return at,
         }
@@ -327,12 +327,12 @@ fn common(one: &Position, other: &Position) -> u64 {
     committed
 }
 
-/// The first entry of the term that the entry at this index is of.
+/// Returns the first entry of the term that contains index `at`.
 fn run(position: &Position, at: u64) -> Option<LogId> {
     position.terms.iter().rev().find(|began| began.index.0 <= at).copied()
 }
 
-/// A name that stands for everything that the plan was made on and comes to.
+/// Hashes the plan's inputs and its result.
 fn name(survivors: &[Survivor], source: &Survivor, membership: &Membership, verdict: &Verdict) -> PlanId {
     let mut hash = Context::new(&SHA1);
     let mut add = |text: String| {
@@ -350,7 +350,7 @@ fn name(survivors: &[Survivor], source: &Survivor, membership: &Membership, verd
     text.parse().unwrap_or_else(|_| unreachable!("hex digits are letters and digits"))
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let listing = |members: &BTreeSet<String>| members.iter().cloned().collect::<Vec<_>>().join(", ");
         match self {

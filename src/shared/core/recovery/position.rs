@@ -1,4 +1,4 @@
-//! Where one member's disk stands: what it tells of itself in every state, and what a recovery is decided on.
+//! A member's identity and the extent of its log. It reports them in every state, and recoveries are planned from them.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,72 +6,74 @@ use super::epoch::Epoch;
 use super::token::LogId;
 use crate::types::{LogIndex, Term};
 
-/// [`Position::checksum`] when all that was read was whole.
+/// [`Position::checksum`] of intact data.
 pub const CHECKSUM_OK: &str = "ok";
-/// [`Position::checksum`] when nothing was read yet.
+/// [`Position::checksum`] before the data has been read.
 pub const CHECKSUM_UNCHECKED: &str = "unchecked";
 
-/// Who and where a member is (`position` in `/kvorum/state`). IDs are in hex and empty while they are not
-/// known; log indexes are the clients', the first entry is 1 and 0 is none. Fields that a server of another
-/// version does not send are empty.
+/// `position` in `/kvorum/state`. IDs are in hex, and empty if unknown. The first log entry has index 1, and 0 means
+/// none. Fields that another release does not send are empty.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Position {
     pub cluster_id: String,
-    /// Which life of the cluster this member belongs to.
+    /// Changes with each recovery or restore.
     pub epoch: Epoch,
     pub member_id: String,
-    /// This life of the disk; a wiped disk comes back with another one.
+    /// The data directory ID. A wiped directory gets a new one.
     pub disk: String,
-    /// How far the disk is: discovering, founding, joining or member; empty: nothing was written on it.
+    /// `discovering`, `founding`, `joining`, `restored` or `member`. Empty for an empty directory.
     pub stage: String,
-    /// The leader that it follows; empty: none.
+    /// The current leader, or empty.
     pub leader: String,
-    /// The term of its vote: the greatest that it has promised anything in.
+    /// The highest term that the member has seen.
     pub term: u64,
-    /// Last entry of the log, or where the checkpoint stands when the log holds none.
+    /// The last entry of the log, or that of the checkpoint if the log is empty.
     pub last_term: u64,
     pub last_index: u64,
     /// The last entry that it knows to be committed.
     pub committed_term: u64,
     pub committed: u64,
-    /// The last entry that is applied; of a member that does not run, the one that its start will have applied.
+    /// The last applied entry. For a stopped member, the last one that its next start applies.
     pub applied_term: u64,
     pub applied: u64,
     /// The last entry that the newest checkpoint holds.
     pub checkpoint: u64,
-    /// The first entry of each term that the log still holds, oldest first: tells which of two logs holds
-    /// what of the other.
+    /// The first entry of each term in the log, oldest first, for comparing logs.
     pub terms: Vec<LogId>,
-    /// The last membership in the log, committed or not: the one that Raft counts by.
+    /// The last membership in the log, committed or not. Raft counts quorums by it.
     pub config: Config,
     /// The last membership that is applied.
     pub applied_config: Config,
-    /// "ok", "unchecked", or what is wrong and where; the position is then that of the part that can be read.
+    /// `ok`, `unchecked` or a description of the damage. The other fields then describe the readable part.
     pub checksum: String,
-    /// The disk is damaged, and that part is enough to begin the cluster anew from: the newest whole checkpoint, or
-    /// the first entry, and the log that goes on from it without a gap.
+    /// The data is damaged, but a recovery can use the newest intact checkpoint, or the first entry, and the log after
+    /// it.
     pub salvageable: bool,
     /// The store's revision after the last entry of the log. Only a member that does not run reports it, and only if its
     /// data is intact.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
+    /// The directory is marked as a copy. Its data is usable for a recovery, but it never votes in this epoch.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub copied: bool,
 }
 
 /// A membership as Raft counts it: a voter that still waits for its vote is among the learners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Config {
-    /// The entry that made it; zeros for none.
+    /// The position of its log entry, or zeros.
     pub term: u64,
     pub index: u64,
-    /// In hex, in order of identity.
+    /// In hex, in order of ID.
     pub voters: Vec<String>,
     pub learners: Vec<String>,
 }
 
 impl Config {
-    /// Whether this member, in hex, belongs to it.
+    /// Returns whether the member with this hex ID is a voter or learner.
     pub fn lists(&self, member: &str) -> bool {
         self.voters.iter().chain(&self.learners).any(|listed| listed == member)
     }
@@ -100,6 +102,7 @@ impl Default for Position {
             checksum: CHECKSUM_UNCHECKED.to_owned(),
             salvageable: false,
             revision: None,
+            copied: false,
         }
     }
 }
@@ -117,18 +120,17 @@ impl Position {
         LogId { term: Term(self.applied_term), index: LogIndex(self.applied) }
     }
 
-    /// Whether all that was read of the disk was whole.
+    /// Returns whether the data was read and found intact.
     pub fn is_whole(&self) -> bool {
         self.checksum == CHECKSUM_OK
     }
 
-    /// Whether a cluster can begin anew from this disk, be it only from a part of it.
+    /// Returns whether a recovery can use this directory, or a part of it.
     pub fn can_be_source(&self) -> bool {
         self.is_whole() || self.salvageable
     }
 
-    /// Whether this log holds that entry, as far as it reaches back; what lies behind a checkpoint was
-    /// committed, and there is only one of it.
+    /// Returns whether this log contains the entry. Entries in a checkpoint are committed, so they match by index.
     pub fn holds(&self, entry: LogId) -> bool {
         if entry.index > self.last().index {
             return false;

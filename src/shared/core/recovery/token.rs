@@ -1,4 +1,4 @@
-//! Leave for one disk to begin its cluster anew, alone, once.
+//! The approval for one data directory to force a new cluster, once.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,37 +8,36 @@ use serde::{Deserialize, Serialize};
 use super::epoch::{Epoch, PlanIdError};
 use crate::types::{LogIndex, MemberId, Term};
 
-/// The last entry of a log. Of two logs the one with the greater has everything that the other
-/// could have in common with a majority (Raft, section 5.4.1).
+/// The position of a log entry, ordered by term and then index (Raft, section 5.4.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogId {
     pub term: Term,
     pub index: LogIndex,
 }
 
-/// Bound to everything that the plan was made on: a disk that is another one, or that has moved on
-/// since, refuses it, and one that has used it does nothing with it a second time.
+/// A recovery token. Any other directory refuses it, and so does this one if its log has changed. A second use has no
+/// effect.
 ///
 /// Written `EPOCH/MEMBER/DISK/TERM.INDEX/BUMP`, as in `1-7f3c09/8e9e05c52164694d/4d1f/7.1042/0`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Token {
-    /// The epoch that begins with it; holds the counter and the plan's name.
+    /// The epoch that the recovery begins.
     pub epoch: Epoch,
     pub member: MemberId,
-    /// The life of the disk, as `/kvorum/state` gives it (`position.disk`).
+    /// The data directory ID (`position.disk` in `/kvorum/state`).
     pub disk: u64,
-    /// The last entry that this disk's log holds.
+    /// The last entry of the directory's log.
     pub last: LogId,
-    /// Revisions to leave out and mark as compacted, so that watchers list anew; 0 where nothing
-    /// that was acknowledged can be missing. At most [`BUMP_MAX`].
+    /// The revisions to skip and mark as compacted, so that watchers list again. 0 for a lossless plan, and at most
+    /// [`BUMP_MAX`].
     pub bump: u64,
 }
 
-/// Revisions are never used up, however often a cluster is recovered.
+/// Keeps repeated recoveries from exhausting the revisions.
 pub const BUMP_MAX: u64 = 1 << 50;
 
-/// What is wrong with a token.
+/// An invalid token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error(

@@ -1,68 +1,67 @@
-//! What is said of the loss. `Lossless` is a promise, so everything that could break it is asked.
+//! Decides whether a plan can lose acknowledged writes. `Lossless` is a promise, so any risk rules it out.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use super::epoch::{Epoch, PlanId};
-use super::plan::{Known, Survivor, quorum, whole_voters};
+use super::plan::{Evidence, Survivor, count_intact_voters, quorum};
 use super::token::LogId;
 use crate::types::LogIndex;
 
-/// Whether something that was acknowledged can be missing from the source.
+/// Whether the source may lack acknowledged writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing can: the disks that are left have one in common with every majority there ever was.
+    /// The survivors overlap every quorum that the cluster has had.
     Lossless,
-    /// Something may, for these reasons.
-    LossPossible { why: Vec<Doubt> },
+    /// Writes may be lost, for these reasons.
+    LossPossible { why: Vec<LossRisk> },
 }
 
-/// Why nobody can promise that nothing is missing.
+/// A reason why writes may be lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Doubt {
-    /// A majority could have acknowledged something without any of these disks.
+pub enum LossRisk {
+    /// A quorum may have acknowledged writes without any survivor.
     TooFewDisks { whole: usize, needed: usize, voters: usize },
-    /// Nobody wrote down which members the cluster had while a majority served.
+    /// The membership was not recorded while the cluster had quorum.
     NothingRecorded,
-    /// The disks know of another membership than the one that was written down.
+    /// The survivors' membership differs from the record.
     OtherMembership { recorded: LogIndex, found: LogIndex },
-    /// A change of the membership had been begun.
+    /// A membership change was in progress.
     Changing,
-    /// Somebody may have changed the membership by hand unseen.
+    /// A user may have changed the membership since it was recorded.
     ByHand,
-    /// What was acknowledged may not have reached the disks.
+    /// Acknowledged writes may not have been synced.
     Unsynced,
-    /// There are disks of members that were not written down.
+    /// Volumes exist for members that are not in the record.
     Unrecorded { members: BTreeSet<String> },
-    /// What was written down is older than what else is left of the cluster.
+    /// The record is older than other remains of the cluster.
     OutdatedRecord,
-    /// These disks are other ones than those that were written down.
+    /// These survivors are not the recorded volumes, or are marked as copies.
     OtherVolumes { members: BTreeSet<String> },
-    /// It was recovered by hand since the members were written down.
+    /// The cluster was recovered manually since the record was made.
     OtherLife { found: Epoch, known: Epoch },
-    /// A recovery was begun, and these disks are not of the life that it began: what clients were told in that
-    /// is on none of them.
+    /// All survivors predate this recovery, so they lack the writes after it.
     LostLife { plan: PlanId },
-    /// Of a later life than that of these disks only a damaged one is left, which can be read up to this entry.
+    /// Only a damaged directory of a later epoch is left. It is readable up to this entry.
     LaterDamaged { member: String, epoch: Epoch, last: LogId },
-    /// A member was to begin the cluster anew and did not, for this reason.
+    /// A member has refused a recovery token.
     Refused { why: String },
-    /// The source's disk is damaged, and nobody can tell what stood in the part that cannot be read.
+    /// The source is damaged, and its unreadable part may have held writes.
     Damaged { source: String, last: LogId, what: String },
-    /// The source that a person named ends before another disk does.
+    /// The chosen source has a shorter log than another survivor.
     GreaterLog { source: String, greater: String },
 }
 
 impl Verdict {
-    pub(super) fn doubt(&mut self, doubt: Doubt) {
+    pub(super) fn add_risk(&mut self, add_risk: LossRisk) {
         match self {
-            Self::Lossless => *self = Self::LossPossible { why: vec![doubt] },
-            Self::LossPossible { why } => why.push(doubt),
+            Self::Lossless => *self = Self::LossPossible { why: vec![add_risk] },
+            Self::LossPossible { why } => why.push(add_risk),
         }
     }
 
-    /// The reasons; none for [`Verdict::Lossless`].
-    pub fn why(&self) -> &[Doubt] {
+    /// Returns the risks, of which [`Verdict::Lossless`] has none.
+    pub fn why(&self) -> &[LossRisk] {
         match self {
             Self::Lossless => &[],
             Self::LossPossible { why } => why,
@@ -70,60 +69,66 @@ impl Verdict {
     }
 }
 
-/// `voters` are those of the last membership that anybody knows of.
+/// `voters` are those of the latest known membership.
 pub(super) fn verdict(
     survivors: &[Survivor],
     source: &Survivor,
     voters: &BTreeSet<String>,
-    known: &Known,
+    known: &Evidence,
 ) -> Verdict {
     let mut verdict = Verdict::Lossless;
     if !source.position.is_whole() {
         let (source, position) = (source.name.clone(), &source.position);
-        verdict.doubt(Doubt::Damaged { source, last: position.last(), what: position.checksum.clone() });
+        verdict.add_risk(LossRisk::Damaged {
+            source,
+            last: position.last(),
+            what: position.checksum.clone(),
+        });
     }
-    let whole = whole_voters(survivors, voters);
+    let whole = count_intact_voters(survivors, voters);
     let needed = voters.len() + 1 - quorum(voters.len());
     if whole < needed {
-        verdict.doubt(Doubt::TooFewDisks { whole, needed, voters: voters.len() });
+        verdict.add_risk(LossRisk::TooFewDisks { whole, needed, voters: voters.len() });
     }
     match &known.recorded {
-        None => verdict.doubt(Doubt::NothingRecorded),
+        None => verdict.add_risk(LossRisk::NothingRecorded),
         Some(recorded) => {
             let newest = survivors.iter().map(|survivor| survivor.position.config.index).max();
             let whole = survivors.iter().filter(|survivor| survivor.position.is_whole());
             let reach = whole.chain([source]).map(|survivor| survivor.position.last_index).max();
-            // Identities are never used again, so equal voters are the same membership, whatever else
-            // of it changed; and one of the disks must hold the entry that was recorded.
+            // Member IDs are never reused, so equal voters mean the same membership. A survivor must also have the
+            // recorded entry.
             if recorded.voters != *voters || recorded.index.0 > reach.unwrap_or_default() {
                 let found = LogIndex(newest.unwrap_or_default());
-                verdict.doubt(Doubt::OtherMembership { recorded: recorded.index, found });
+                verdict.add_risk(LossRisk::OtherMembership { recorded: recorded.index, found });
             }
             if recorded.changing {
-                verdict.doubt(Doubt::Changing);
+                verdict.add_risk(LossRisk::Changing);
             }
         }
     }
     if !known.refuses_by_hand {
-        verdict.doubt(Doubt::ByHand);
+        verdict.add_risk(LossRisk::ByHand);
     }
     if known.unsynced {
-        verdict.doubt(Doubt::Unsynced);
+        verdict.add_risk(LossRisk::Unsynced);
     }
     if !known.unrecorded.is_empty() {
-        verdict.doubt(Doubt::Unrecorded { members: known.unrecorded.clone() });
+        verdict.add_risk(LossRisk::Unrecorded { members: known.unrecorded.clone() });
     }
     if known.outdated_record {
-        verdict.doubt(Doubt::OutdatedRecord);
+        verdict.add_risk(LossRisk::OutdatedRecord);
     }
-    if !known.other_volumes.is_empty() {
-        verdict.doubt(Doubt::OtherVolumes { members: known.other_volumes.clone() });
+    let copies = survivors.iter().filter(|survivor| survivor.position.copied).map(|survivor| &survivor.name);
+    let members: BTreeSet<_> = copies.chain(&known.other_volumes).cloned().collect();
+    if !members.is_empty() {
+        verdict.add_risk(LossRisk::OtherVolumes { members });
     }
     for Survivor { name, position } in &known.later {
         let (member, epoch) = (name.clone(), position.epoch.clone());
-        verdict.doubt(Doubt::LaterDamaged { member, epoch, last: position.last() });
+        verdict.add_risk(LossRisk::LaterDamaged { member, epoch, last: position.last() });
     }
-    known.refused.iter().for_each(|why| verdict.doubt(Doubt::Refused { why: why.clone() }));
+    known.refused.iter().for_each(|why| verdict.add_risk(LossRisk::Refused { why: why.clone() }));
     verdict
 }
 
@@ -132,14 +137,14 @@ impl fmt::Display for Verdict {
         match self {
             Self::Lossless => f.write_str("Lossless"),
             Self::LossPossible { why } => {
-                let why: Vec<_> = why.iter().map(Doubt::to_string).collect();
+                let why: Vec<_> = why.iter().map(LossRisk::to_string).collect();
                 write!(f, "LossPossible: {}", why.join("; "))
             }
         }
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for LossRisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TooFewDisks { whole, needed, voters } => write!(

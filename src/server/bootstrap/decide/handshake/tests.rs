@@ -1,13 +1,12 @@
-//! The handshake as stories: members on a table, who speak to each other when the story says so.
+//! Runs the handshake between members in memory, in an order that each test chooses.
 
-use super::super::identity::{Plan, Planned};
-use super::super::initial_cluster::InitialCluster;
 use super::*;
+use crate::flags::initial_cluster::InitialCluster;
 
 /// A member with its disk. None: an empty disk on which the program does not run.
 struct Table {
-    plan: Plan,
-    disks: Vec<Option<Document>>,
+    plan: BootstrapPlan,
+    disks: Vec<Option<IdentityFile>>,
     up: Vec<bool>,
     nonces: u64,
 }
@@ -17,7 +16,7 @@ impl Table {
     fn of(size: usize) -> Table {
         let text: Vec<String> = (0..size).map(|n| format!("infra{n}=http://10.0.0.{n}:2380")).collect();
         let cluster = InitialCluster::parse(&text.join(",")).expect("the cluster's text is right");
-        let plan = Plan::new(&cluster, "token");
+        let plan = BootstrapPlan::new(&cluster, "token");
         Table { plan, disks: vec![None; size], up: vec![false; size], nonces: 0 }
     }
 
@@ -32,7 +31,8 @@ impl Table {
             self.nonces += 1;
             let id = self.id(member);
             let name = format!("infra{member}");
-            self.disks[member] = Some(Document::founding(self.plan.clone(), id, name, Nonce(self.nonces)));
+            self.disks[member] =
+                Some(IdentityFile::founding(self.plan.clone(), id, name, DirectoryId(self.nonces)));
         }
     }
 
@@ -59,38 +59,38 @@ impl Table {
     }
 
     /// One asks another; both note what they must.
-    fn hello(&mut self, from: usize, to: usize) -> Heard {
+    fn hello(&mut self, from: usize, to: usize) -> Reply {
         if !self.up[to] {
-            return Heard::Silence("connection refused".to_owned());
+            return Reply::Unreachable("connection refused".to_owned());
         }
         let hello = self.greeting(from, to);
         let mine = self.disks[from].clone().expect("who asks runs");
         let answer = self.deliver(&hello, to);
-        if let Some(learnt) = learn(&mine, self.id(to), &answer) {
+        if let Some(learnt) = record_response(&mine, self.id(to), &answer) {
             self.disks[from] = Some(learnt);
         }
-        Heard::Said(answer)
+        Reply::Received(answer)
     }
 
-    fn greeting(&self, from: usize, to: usize) -> Hello {
+    fn greeting(&self, from: usize, to: usize) -> Handshake {
         let mine = self.disks[from].clone().expect("who asks runs");
         let planned = &self.plan.members[from];
-        Hello {
+        Handshake {
             cluster: mine.cluster,
             from: mine.me,
             nonce: mine.nonce,
             name: mine.name.clone(),
             peer_urls: planned.peer_urls.iter().map(ToString::to_string).collect(),
             to: self.id(to),
-            purpose: Purpose::Found,
+            purpose: Purpose::Bootstrap,
             epoch: Epoch::default(),
         }
     }
 
-    fn deliver(&mut self, hello: &Hello, to: usize) -> Answer {
+    fn deliver(&mut self, hello: &Handshake, to: usize) -> HandshakeResponse {
         let theirs = self.disks[to].clone().expect("who is up has a document");
         let live = self.formed(to).map(<[Member]>::to_vec);
-        let (answer, noted) = answer(&theirs, live.as_deref(), hello);
+        let (answer, noted) = respond(&theirs, live.as_deref(), hello);
         if let Some(noted) = noted {
             self.disks[to] = Some(noted);
         }
@@ -98,16 +98,16 @@ impl Table {
     }
 
     /// A member asks everybody and draws its conclusion; forming is written down.
-    fn round(&mut self, member: usize) -> Verdict {
+    fn round(&mut self, member: usize) -> Decision {
         let others: Vec<usize> = (0..self.disks.len()).filter(|other| *other != member).collect();
-        let heard = others.iter().map(|other| (self.id(*other), self.hello(member, *other))).collect();
-        self.conclude(member, &heard)
+        let replies = others.iter().map(|other| (self.id(*other), self.hello(member, *other))).collect();
+        self.conclude(member, &replies)
     }
 
-    fn conclude(&mut self, member: usize, heard: &BTreeMap<MemberId, Heard>) -> Verdict {
+    fn conclude(&mut self, member: usize, replies: &BTreeMap<MemberId, Reply>) -> Decision {
         let mine = self.disks[member].clone().expect("who concludes runs");
-        let verdict = judge(&mine, &self.plan, heard);
-        if let Verdict::Form(formation) | Verdict::Follow(formation) = &verdict {
+        let verdict = decide(&mine, &self.plan, replies);
+        if let Decision::Create(formation) | Decision::Follow(formation) = &verdict {
             self.disks[member] = Some(mine.formed(formation));
         }
         verdict
@@ -127,19 +127,22 @@ impl Table {
         (0..size).for_each(|member| table.start(member));
         table.meet();
         for member in 0..size {
-            assert!(matches!(table.round(member), Verdict::Form(_) | Verdict::Follow(_)), "member {member}");
+            assert!(
+                matches!(table.round(member), Decision::Create(_) | Decision::Follow(_)),
+                "member {member}"
+            );
         }
         table
     }
 }
 
-fn reasons(verdict: &Verdict) -> Vec<&str> {
+fn reasons(verdict: &Decision) -> Vec<&str> {
     match verdict {
-        Verdict::Wait(missing) | Verdict::StayOut(missing) => {
+        Decision::Wait(missing) | Decision::Rejected(missing) => {
             missing.iter().map(|missing| missing.because.as_str()).collect()
         }
-        Verdict::DuplicateName(why) => vec![why.as_str()],
-        Verdict::Form(_) | Verdict::Follow(_) | Verdict::Join { .. } => Vec::new(),
+        Decision::DuplicateName(why) => vec![why.as_str()],
+        Decision::Create(_) | Decision::Follow(_) | Decision::Join { .. } => Vec::new(),
     }
 }
 
@@ -170,14 +173,14 @@ fn nobody_forms_before_everybody_has_met() {
         for member in [0, 1] {
             let verdict = table.round(member);
             assert_eq!(reasons(&verdict), ["no response: connection refused"]);
-            assert!(matches!(verdict, Verdict::Wait(_)));
+            assert!(matches!(verdict, Decision::Wait(_)));
         }
     }
     table.start(2);
     let verdict = table.round(0);
     assert_eq!(reasons(&verdict), ["has not reached infra2 yet", "has not reached infra1 yet"]);
     table.meet();
-    assert!(matches!(table.round(0), Verdict::Form(_)));
+    assert!(matches!(table.round(0), Decision::Create(_)));
 }
 
 #[test]
@@ -191,7 +194,7 @@ fn a_member_that_restarts_before_the_formation_goes_on() {
     table.start(2);
     table.meet();
     for member in 0..3 {
-        assert!(matches!(table.round(member), Verdict::Form(_) | Verdict::Follow(_)));
+        assert!(matches!(table.round(member), Decision::Create(_) | Decision::Follow(_)));
     }
 }
 
@@ -207,14 +210,14 @@ fn the_two_wiped_members_of_three_found_nothing_and_say_why() {
     for _ in 0..3 {
         for member in [0, 1] {
             let verdict = table.round(member);
-            assert!(matches!(verdict, Verdict::Wait(_)), "{verdict:?}");
+            assert!(matches!(verdict, Decision::Wait(_)), "{verdict:?}");
             assert_eq!(reasons(&verdict), ["no response: connection refused"]);
         }
     }
     table.start(2);
     for member in [0, 1] {
         let verdict = table.round(member);
-        assert!(matches!(verdict, Verdict::StayOut(_)), "{verdict:?}");
+        assert!(matches!(verdict, Decision::Rejected(_)), "{verdict:?}");
         assert!(reasons(&verdict)[0].contains("data was lost or wiped"), "{verdict:?}");
     }
     assert_eq!(table.disks[2], data, "nothing is overwritten");
@@ -225,7 +228,7 @@ fn one_wiped_member_of_three_stays_out() {
     let mut table = Table::form_all(3);
     table.wipe(1);
     table.start(1);
-    assert!(matches!(table.round(1), Verdict::StayOut(_)));
+    assert!(matches!(table.round(1), Decision::Rejected(_)));
 }
 
 #[test]
@@ -233,11 +236,11 @@ fn whoever_is_late_forms_by_the_word_of_one_that_has_formed() {
     let mut table = Table::of(3);
     (0..3).for_each(|member| table.start(member));
     table.meet();
-    assert!(matches!(table.round(0), Verdict::Form(_)));
+    assert!(matches!(table.round(0), Decision::Create(_)));
     table.stop(2);
-    assert!(matches!(table.round(1), Verdict::Follow(_)), "0 has noted it, so it need not wait for 2");
+    assert!(matches!(table.round(1), Decision::Follow(_)), "0 has noted it, so it need not wait for 2");
     table.start(2);
-    assert!(matches!(table.round(2), Verdict::Follow(_)));
+    assert!(matches!(table.round(2), Decision::Follow(_)));
     assert_eq!(table.formed(2), table.formed(0));
 }
 
@@ -251,7 +254,7 @@ fn members_with_one_name_found_nothing_and_go_on_once_each_has_its_own() {
             table.meet();
             for member in 0..3 {
                 let verdict = table.round(member);
-                assert!(matches!(verdict, Verdict::DuplicateName(_)), "{verdict:?}");
+                assert!(matches!(verdict, Decision::DuplicateName(_)), "{verdict:?}");
                 let why = reasons(&verdict)[0];
                 for at in &same[..2] {
                     assert!(why.contains(table.plan.members[*at].peer_urls[0].as_str()), "{why}");
@@ -262,7 +265,7 @@ fn members_with_one_name_found_nothing_and_go_on_once_each_has_its_own() {
         same[1..].iter().for_each(|member| table.rename(*member, &format!("infra{member}")));
         // Nobody forms by the name that it noted before.
         let verdict = table.round(0);
-        assert!(matches!(verdict, Verdict::Wait(_)), "{verdict:?}");
+        assert!(matches!(verdict, Decision::Wait(_)), "{verdict:?}");
         table.meet();
         (0..3).for_each(|member| drop(table.round(member)));
         let founders = table.formed(0).expect("it has formed");
@@ -311,7 +314,7 @@ fn a_disk_that_formed_alone_and_died_comes_back_while_all_others_are_unformed() 
     let mut table = Table::of(3);
     (0..3).for_each(|member| table.start(member));
     table.meet();
-    assert!(matches!(table.round(0), Verdict::Form(_)));
+    assert!(matches!(table.round(0), Decision::Create(_)));
     wiped(&mut table, 0);
     table.meet();
     (0..3).for_each(|member| drop(table.round(member)));
@@ -323,18 +326,18 @@ fn a_new_disk_stays_out_when_one_that_was_away_has_formed() {
     let mut table = Table::of(3);
     (0..3).for_each(|member| table.start(member));
     table.meet();
-    assert!(matches!(table.round(2), Verdict::Form(_)));
+    assert!(matches!(table.round(2), Decision::Create(_)));
     table.stop(2);
     wiped(&mut table, 0);
     // 1 has not formed and takes the new disk; without the third nothing comes of it.
     let verdict = table.round(0);
     assert_eq!(reasons(&verdict), ["no response: connection refused"]);
     table.start(2);
-    assert!(matches!(table.round(1), Verdict::Follow(_)));
+    assert!(matches!(table.round(1), Decision::Follow(_)));
     // 1 follows the third, its notes as well.
     assert_eq!(disks_met(&table, 1), disks_met(&table, 2));
     let verdict = table.round(0);
-    assert!(matches!(verdict, Verdict::StayOut(_)), "{verdict:?}");
+    assert!(matches!(verdict, Decision::Rejected(_)), "{verdict:?}");
     assert_eq!(reasons(&verdict).len(), 2, "both say so: {verdict:?}");
 }
 
@@ -351,7 +354,7 @@ fn a_majority_of_new_disks_after_all_had_met_founds_nothing() {
         assert!(table.formed(member).is_none(), "{member}");
     }
     let verdict = table.round(1);
-    assert!(matches!(verdict, Verdict::StayOut(_)), "{verdict:?}");
+    assert!(matches!(verdict, Decision::Rejected(_)), "{verdict:?}");
     assert!(reasons(&verdict)[0].contains("may have been created and lost"), "{verdict:?}");
 }
 
@@ -365,7 +368,7 @@ fn a_late_word_of_a_disk_that_is_gone_is_not_taken() {
     wiped(&mut table, 1);
     table.hello(1, 0);
     let mine = table.disks[0].clone().expect("it runs");
-    assert_eq!(answer(&mine, None, &late), (Answer::SeenBefore { formed: false }, None));
+    assert_eq!(respond(&mine, None, &late), (HandshakeResponse::SeenBefore { formed: false }, None));
 }
 
 #[test]
@@ -374,12 +377,12 @@ fn another_plan_or_another_member_is_said_and_waited_for() {
     table.start(0);
     let other =
         InitialCluster::parse("infra0=http://10.0.0.0:2380,infra1=http://10.0.0.1:2380").expect("right");
-    let other = Plan::new(&other, "another token");
+    let other = BootstrapPlan::new(&other, "another token");
     let id = other.members[1].id;
-    table.disks[1] = Some(Document::founding(other, id, "infra1".to_owned(), Nonce(9)));
+    table.disks[1] = Some(IdentityFile::founding(other, id, "infra1".to_owned(), DirectoryId(9)));
     table.up[1] = true;
     let verdict = table.round(0);
-    assert!(matches!(verdict, Verdict::Wait(_)));
+    assert!(matches!(verdict, Decision::Wait(_)));
     assert!(
         reasons(&verdict)[0].starts_with("bootstrapping a different cluster, with token \"another token\"")
     );
@@ -397,24 +400,24 @@ fn a_stranger_is_told_which_cluster_is_there() {
     let mut table = Table::form_all(2);
     let stranger =
         InitialCluster::parse("infra0=http://10.0.0.0:2380,infra1=http://10.9.9.9:2380").expect("right");
-    let stranger = Plan::new(&stranger, "token");
+    let stranger = BootstrapPlan::new(&stranger, "token");
     let me =
         stranger.members.iter().find(|member| member.peer_urls[0].host() == "10.9.9.9").expect("listed").id;
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
-    table.disks[1] = Some(Document::founding(stranger.clone(), me, "infra1".to_owned(), Nonce(7)));
-    let hello = Hello {
+    table.disks[1] = Some(IdentityFile::founding(stranger.clone(), me, "infra1".to_owned(), DirectoryId(7)));
+    let hello = Handshake {
         cluster: stranger.cluster(),
         from: me,
-        nonce: Nonce(7),
+        nonce: DirectoryId(7),
         name: "infra1".to_owned(),
         peer_urls: vec!["http://10.9.9.9:2380".to_owned()],
         to: table.id(0),
-        purpose: Purpose::Found,
+        purpose: Purpose::Bootstrap,
         epoch: Epoch::default(),
     };
     let formed = table.disks[0].clone().expect("formed");
     let live = table.formed(0).expect("formed").to_vec();
-    assert_eq!(answer(&formed, Some(&live), &hello), (Answer::NotListed { cluster }, None));
+    assert_eq!(respond(&formed, Some(&live), &hello), (HandshakeResponse::NotListed { cluster }, None));
 }
 
 #[test]
@@ -427,7 +430,7 @@ fn a_member_added_by_hand_is_invited_although_it_came_with_new() {
     let mut table = Table::of(3);
     (0..3).for_each(|member| table.start(member));
     table.meet();
-    assert!(matches!(table.round(0), Verdict::Form(_)));
+    assert!(matches!(table.round(0), Decision::Create(_)));
     is_invited_once_it_was_added_again(&table);
 }
 
@@ -439,24 +442,24 @@ fn is_invited_once_it_was_added_again(table: &Table) {
     live.retain(|member| member.id != old);
     live.push(Member { id: added, peer_urls: urls.clone(), ..Member::default() });
     let mine = table.disks[1].clone().expect("it runs");
-    let hello = Hello {
+    let hello = Handshake {
         cluster: mine.cluster,
         from: mine.me,
         nonce: mine.nonce,
         name: mine.name.clone(),
         peer_urls: urls,
         to: table.id(0),
-        purpose: Purpose::Found,
+        purpose: Purpose::Bootstrap,
         epoch: Epoch::default(),
     };
     let formed = table.disks[0].clone().expect("formed");
-    let (answer, _) = answer(&formed, Some(&live), &hello);
+    let (answer, _) = respond(&formed, Some(&live), &hello);
     let cluster = formed.cluster;
-    assert_eq!(answer, Answer::Invited { cluster, member: added, epoch: Epoch::default() });
-    let heard = BTreeMap::from([(table.id(0), Heard::Said(answer))]);
+    assert_eq!(answer, HandshakeResponse::Invited { cluster, member: added, epoch: Epoch::default() });
+    let replies = BTreeMap::from([(table.id(0), Reply::Received(answer))]);
     assert_eq!(
-        judge(&mine, &table.plan, &heard),
-        Verdict::Join { cluster, epoch: Epoch::default(), me: added }
+        decide(&mine, &table.plan, &replies),
+        Decision::Join { cluster, epoch: Epoch::default(), me: added }
     );
 }
 
@@ -477,17 +480,17 @@ fn with_added(size: usize) -> (Table, Vec<Member>, MemberId) {
 fn join_round(
     table: &mut Table,
     live: &[Member],
-    mine: &Document,
+    mine: &IdentityFile,
     reachable: &[usize],
-) -> BTreeMap<MemberId, Heard> {
-    let mut heard = BTreeMap::new();
+) -> BTreeMap<MemberId, Reply> {
+    let mut replies = BTreeMap::new();
     for member in 0..table.disks.len() {
         let to = table.id(member);
         if !reachable.contains(&member) {
-            heard.insert(to, Heard::Silence("connection refused".to_owned()));
+            replies.insert(to, Reply::Unreachable("connection refused".to_owned()));
             continue;
         }
-        let hello = Hello {
+        let hello = Handshake {
             cluster: mine.cluster,
             from: mine.me,
             nonce: mine.nonce,
@@ -498,27 +501,27 @@ fn join_round(
             epoch: mine.epoch.clone(),
         };
         let theirs = table.disks[member].clone().expect("formed");
-        let (answer, noted) = answer(&theirs, Some(live), &hello);
+        let (answer, noted) = respond(&theirs, Some(live), &hello);
         if noted.is_some() {
             table.disks[member] = noted;
         }
-        heard.insert(to, Heard::Said(answer));
+        replies.insert(to, Reply::Received(answer));
     }
-    heard
+    replies
 }
 
 #[test]
 fn an_added_member_starts_when_a_majority_has_noted_its_disk() {
     let (mut table, live, me) = with_added(3);
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
-    let mine = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
-    let heard = join_round(&mut table, &live, &mine, &[0]);
-    assert!(matches!(judge_joining(&mine, &live, &heard), Verdict::Wait(_)));
-    let heard = join_round(&mut table, &live, &mine, &[0, 2]);
-    assert_eq!(judge_joining(&mine, &live, &heard), Verdict::Join { cluster, epoch: Epoch::default(), me });
+    let mine = IdentityFile::joining(cluster, Epoch::default(), me, "new".to_owned(), DirectoryId(77));
+    let replies = join_round(&mut table, &live, &mine, &[0]);
+    assert!(matches!(decide_join(&mine, &live, &replies), Decision::Wait(_)));
+    let replies = join_round(&mut table, &live, &mine, &[0, 2]);
+    assert_eq!(decide_join(&mine, &live, &replies), Decision::Join { cluster, epoch: Epoch::default(), me });
     // It restarts with its disk before it was settled: the same answers.
-    let heard = join_round(&mut table, &live, &mine, &[0, 1]);
-    assert_eq!(judge_joining(&mine, &live, &heard), Verdict::Join { cluster, epoch: Epoch::default(), me });
+    let replies = join_round(&mut table, &live, &mine, &[0, 1]);
+    assert_eq!(decide_join(&mine, &live, &replies), Decision::Join { cluster, epoch: Epoch::default(), me });
 }
 
 #[test]
@@ -526,35 +529,35 @@ fn members_that_were_added_together_do_not_wait_for_each_other() {
     let (mut table, mut live, me) = with_added(1);
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
     live.push(Member { id: MemberId(99), is_learner: false, ..live[1].clone() });
-    let mine = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
-    let mut heard = join_round(&mut table, &live, &mine, &[0]);
-    let waits = Answer::NotReady { because: "waiting to join a running cluster".to_owned() };
-    heard.insert(MemberId(99), Heard::Said(waits));
-    assert_eq!(judge_joining(&mine, &live, &heard), Verdict::Join { cluster, epoch: Epoch::default(), me });
+    let mine = IdentityFile::joining(cluster, Epoch::default(), me, "new".to_owned(), DirectoryId(77));
+    let mut replies = join_round(&mut table, &live, &mine, &[0]);
+    let waits = HandshakeResponse::NotReady { because: "waiting to join a running cluster".to_owned() };
+    replies.insert(MemberId(99), Reply::Received(waits));
+    assert_eq!(decide_join(&mine, &live, &replies), Decision::Join { cluster, epoch: Epoch::default(), me });
 }
 
 #[test]
 fn an_added_member_that_is_wiped_before_it_published_its_name_stays_out() {
     let (mut table, live, me) = with_added(3);
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
-    let first = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
+    let first = IdentityFile::joining(cluster, Epoch::default(), me, "new".to_owned(), DirectoryId(77));
     join_round(&mut table, &live, &first, &[0, 1]);
-    let wiped = Document { nonce: Nonce(78), ..first };
-    let heard = join_round(&mut table, &live, &wiped, &[1, 2]);
-    assert!(matches!(judge_joining(&wiped, &live, &heard), Verdict::StayOut(_)));
+    let wiped = IdentityFile { nonce: DirectoryId(78), ..first };
+    let replies = join_round(&mut table, &live, &wiped, &[1, 2]);
+    assert!(matches!(decide_join(&wiped, &live, &replies), Decision::Rejected(_)));
 }
 
 #[test]
 fn a_started_member_or_one_that_is_not_listed_does_not_join() {
     let (mut table, mut live, me) = with_added(1);
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
-    let mine = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
+    let mine = IdentityFile::joining(cluster, Epoch::default(), me, "new".to_owned(), DirectoryId(77));
     live[1].name = "new".to_owned();
-    let heard = join_round(&mut table, &live, &mine, &[0]);
-    assert!(matches!(judge_joining(&mine, &live, &heard), Verdict::StayOut(_)));
+    let replies = join_round(&mut table, &live, &mine, &[0]);
+    assert!(matches!(decide_join(&mine, &live, &replies), Decision::Rejected(_)));
     live.pop();
-    let heard = join_round(&mut table, &live, &mine, &[0]);
-    let verdict = judge_joining(&mine, &live, &heard);
+    let replies = join_round(&mut table, &live, &mine, &[0]);
+    let verdict = decide_join(&mine, &live, &replies);
     assert!(reasons(&verdict)[0].contains("does not list this member"), "{verdict:?}");
 }
 
@@ -563,14 +566,14 @@ fn a_started_member_or_one_that_is_not_listed_does_not_join() {
 fn one_voter_that_lags_keeps_nobody_out() {
     let (mut table, live, me) = with_added(3);
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
-    let mine = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
-    let mut heard = join_round(&mut table, &live, &mine, &[0, 1]);
-    let unlisted = || Heard::Said(Answer::NotListed { cluster });
-    heard.insert(live[2].id, unlisted());
-    assert_eq!(judge_joining(&mine, &live, &heard), Verdict::Join { cluster, epoch: Epoch::default(), me });
+    let mine = IdentityFile::joining(cluster, Epoch::default(), me, "new".to_owned(), DirectoryId(77));
+    let mut replies = join_round(&mut table, &live, &mine, &[0, 1]);
+    let unlisted = || Reply::Received(HandshakeResponse::NotListed { cluster });
+    replies.insert(live[2].id, unlisted());
+    assert_eq!(decide_join(&mine, &live, &replies), Decision::Join { cluster, epoch: Epoch::default(), me });
     // Two of three decide, and it was removed by them.
-    heard.insert(live[1].id, unlisted());
-    assert!(matches!(judge_joining(&mine, &live, &heard), Verdict::StayOut(_)));
+    replies.insert(live[1].id, unlisted());
+    assert!(matches!(decide_join(&mine, &live, &replies), Decision::Rejected(_)));
 }
 
 /// Random orders of starts, stops, wipes, new names, single greetings and greetings that come late.
@@ -604,9 +607,9 @@ fn no_order_of_events_founds_a_second_cluster() {
                 6..18 if table.up[member] && table.formed(member).is_none() => {
                     let to = (member + random.random_range(1..size)) % size;
                     rounds.late.push((table.greeting(member, to), to));
-                    let said = table.hello(member, to);
+                    let reply = table.hello(member, to);
                     let id = table.id(to);
-                    rounds.heard[member].insert(id, said);
+                    rounds.replies[member].insert(id, reply);
                 }
                 18 if !rounds.late.is_empty() => {
                     let (hello, to) = rounds.late[random.random_range(0..rounds.late.len())].clone();
@@ -619,8 +622,8 @@ fn no_order_of_events_founds_a_second_cluster() {
                     rounds.end(member);
                 }
                 19..24 if table.up[member] && table.formed(member).is_none() => {
-                    let said = rounds.heard[member].clone();
-                    table.conclude(member, &said);
+                    let reply = rounds.replies[member].clone();
+                    table.conclude(member, &reply);
                 }
                 _ => {}
             }
@@ -636,18 +639,18 @@ fn no_order_of_events_founds_a_second_cluster() {
 
 /// What each member has heard in its present round.
 struct Rounds {
-    heard: Vec<BTreeMap<MemberId, Heard>>,
-    notes: Vec<Option<Document>>,
-    late: Vec<(Hello, usize)>,
+    replies: Vec<BTreeMap<MemberId, Reply>>,
+    notes: Vec<Option<IdentityFile>>,
+    late: Vec<(Handshake, usize)>,
 }
 
 impl Rounds {
     fn of(size: usize) -> Rounds {
-        Rounds { heard: vec![BTreeMap::new(); size], notes: vec![None; size], late: Vec::new() }
+        Rounds { replies: vec![BTreeMap::new(); size], notes: vec![None; size], late: Vec::new() }
     }
 
     fn end(&mut self, member: usize) {
-        self.heard[member].clear();
+        self.replies[member].clear();
     }
 
     fn void_where_notes_changed(&mut self, table: &Table) {
@@ -705,7 +708,7 @@ impl History {
 
 fn disks_met(table: &Table, member: usize) -> Vec<u64> {
     let mine = table.disks[member].as_ref().expect("it has formed");
-    let nonce = |planned: &Planned| mine.seen(planned.id).map_or(mine.nonce.0, |seen| seen.nonce.0);
+    let nonce = |planned: &InitialMember| mine.seen(planned.id).map_or(mine.nonce.0, |seen| seen.nonce.0);
     table.plan.members.iter().map(nonce).collect()
 }
 
@@ -723,11 +726,25 @@ fn who_joins_takes_part_in_the_life_that_it_heard_of_and_in_no_other() {
     let (mut table, live, me) = with_added(1);
     let epoch = recovered(&mut table);
     let cluster = table.disks[0].as_ref().expect("formed").cluster;
-    let late = Document::joining(cluster, Epoch::default(), me, "new".to_owned(), Nonce(77));
-    let heard = join_round(&mut table, &live, &late, &[0]);
-    let Verdict::StayOut(missing) = judge_joining(&late, &live, &heard) else { panic!("{heard:?}") };
+    let late = IdentityFile::joining(cluster, Epoch::default(), me, "new".to_owned(), DirectoryId(77));
+    let replies = join_round(&mut table, &live, &late, &[0]);
+    let Decision::Rejected(missing) = decide_join(&late, &live, &replies) else { panic!("{replies:?}") };
     assert!(missing[0].because.contains("epoch 1-7f3c"), "{}", missing[0].because);
-    let mine = Document::joining(cluster, epoch.clone(), me, "new".to_owned(), Nonce(77));
-    let heard = join_round(&mut table, &live, &mine, &[0]);
-    assert_eq!(judge_joining(&mine, &live, &heard), Verdict::Join { cluster, epoch, me });
+    let mine = IdentityFile::joining(cluster, epoch.clone(), me, "new".to_owned(), DirectoryId(77));
+    let replies = join_round(&mut table, &live, &mine, &[0]);
+    assert_eq!(decide_join(&mine, &live, &replies), Decision::Join { cluster, epoch, me });
+}
+
+#[test]
+fn renamed_variants_keep_their_released_json() {
+    let identity = Table::form_all(1).disks.remove(0).unwrap();
+    let recorded =
+        HandshakeResponse::Recorded { nonce: DirectoryId(10), name: "a".to_owned(), seen: Vec::new() };
+    let stage = Stage::Bootstrapping { plan: BootstrapPlan { token: "t".to_owned(), members: Vec::new() } };
+    assert_eq!(serde_json::json!(recorded)["answer"], "noted");
+    assert_eq!(serde_json::json!(HandshakeResponse::Accepted)["answer"], "welcome");
+    assert_eq!(serde_json::json!(Purpose::Bootstrap), "found");
+    assert_eq!(serde_json::json!(stage)["stage"], "founding");
+    // Kvorum 0.3 refuses a copy because of this key.
+    assert_eq!(serde_json::json!(identity.marked_as_copy("copied".to_owned()))["withdrawn"], "copied");
 }

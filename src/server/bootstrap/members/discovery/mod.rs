@@ -11,23 +11,24 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_client::ServerState;
 use tokio::time::{Instant, sleep};
 
-use super::error::StartError;
-use super::first_start::FirstStart;
-use super::identity::{Document, Nonce, Stage};
-use super::ids;
-use super::initial_cluster::InitialCluster;
-use super::initial_members::InitialMembers;
-use super::local_member::LocalMember;
-use super::progress::ProgressLog;
-use super::report::ServerState;
-pub use crate::first_start::ServiceV3;
-pub use crate::service_url::{ServiceUrl, parse_proxy};
+pub use crate::flags::ServiceV3;
+pub use crate::flags::service_url::{ServiceUrl, parse_proxy};
 use registrations::{Next, OwnEntry, Refusal};
 use registry::{Registry, RegistryError};
-pub(super) use v2::RegistryV2;
-pub(super) use v3::RegistryV3;
+pub(crate) use v2::RegistryV2;
+pub(crate) use v3::RegistryV3;
+
+use crate::directory::identity::{DirectoryId, IdentityFile, Stage};
+use crate::directory::ids;
+use crate::error::StartError;
+use crate::flags::BootstrapFlags;
+use crate::flags::initial_cluster::InitialCluster;
+use crate::members::initial_members::InitialMembers;
+use crate::status::local_member::LocalMember;
+use crate::status::progress::ProgressLog;
 
 /// Pauses between two attempts to reach the service, or two looks at what is registered there: doubled from the first to the
 /// longest.
@@ -38,29 +39,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 const READ_PAUSE: Duration = Duration::from_millis(100);
 
 impl OwnEntry {
-    fn of(first: &FirstStart, token: &str) -> OwnEntry {
-        let entry = (first.name.clone(), first.advertise_peer.clone());
+    fn of(flags: &BootstrapFlags, token: &str) -> OwnEntry {
+        let entry = (flags.name.clone(), flags.advertise_peer.clone());
         OwnEntry {
-            id: ids::member_id(&first.advertise_peer, token),
+            id: ids::member_id(&flags.advertise_peer, token),
             value: InitialCluster::from_members([entry]).to_string(),
         }
     }
 }
 
 /// Registers and waits until the roster is complete.
-pub(super) async fn join(
+pub(crate) async fn join(
     local: &Arc<LocalMember>,
-    first: &FirstStart,
+    flags: &BootstrapFlags,
     token: &str,
     registry: &impl Registry,
 ) -> Result<InitialMembers, StartError> {
-    let own = OwnEntry::of(first, token);
-    let joining = Joining { local, first, token, registry, own };
+    let own = OwnEntry::of(flags, token);
+    let joining = Joining { local, flags, token, registry, own };
     let place = registry.place();
     match joining.run().await? {
         Ok(cluster) => {
             tracing::info!(discovery_url = place, cluster = %cluster, "discovery joined cluster successfully");
-            Ok(InitialMembers { name: first.name.clone(), cluster, token: token.to_owned() })
+            Ok(InitialMembers { name: flags.name.clone(), cluster, token: token.to_owned() })
         }
         Err(refusal) => {
             let text = format!("failed to join discovery cluster ({refusal}): {place}: {}", refusal.advice());
@@ -71,12 +72,12 @@ pub(super) async fn join(
 
 /// For a member that has read the whole roster: registers it again where the service has lost that, for others may have yet
 /// to read of it. What goes wrong there is no concern of this member any more.
-pub(super) async fn stay_registered(
-    first: &FirstStart,
+pub(crate) async fn stay_registered(
+    flags: &BootstrapFlags,
     initial: &InitialMembers,
     registry: &impl Registry,
 ) -> Infallible {
-    let (own, plan) = (OwnEntry::of(first, &initial.token), initial.plan());
+    let (own, plan) = (OwnEntry::of(flags, &initial.token), initial.plan());
     let mut pause = PAUSE_MIN;
     loop {
         sleep(pause).await;
@@ -102,7 +103,7 @@ impl Attempts {
 
 struct Joining<'a, R> {
     local: &'a Arc<LocalMember>,
-    first: &'a FirstStart,
+    flags: &'a BootstrapFlags,
     token: &'a str,
     registry: &'a R,
     own: OwnEntry,
@@ -121,7 +122,7 @@ impl<R: Registry> Joining<'_, R> {
                     Err(refusal) => return Ok(Err(refusal)),
                 },
             };
-            if let Some(wanted) = self.first.size.filter(|wanted| *wanted != listing.size) {
+            if let Some(wanted) = self.flags.size.filter(|wanted| *wanted != listing.size) {
                 return Ok(Err(Refusal::OtherSize { size: listing.size, wanted }));
             }
             match registrations::next(&listing, &self.own, self.has_registered()) {
@@ -164,8 +165,8 @@ impl<R: Registry> Joining<'_, R> {
         };
         let since = *attempts.since.get_or_insert_with(Instant::now);
         let backoff = attempts.pause;
-        if since.elapsed() + backoff > self.first.patience {
-            return Err(Refusal::Unreachable { within: self.first.patience, why });
+        if since.elapsed() + backoff > self.flags.patience {
+            return Err(Refusal::Unreachable { within: self.flags.patience, why });
         }
         let url = self.registry.place();
         let reason = format!("discovery service {url} is unreachable: {why}");
@@ -178,7 +179,7 @@ impl<R: Registry> Joining<'_, R> {
 
     /// Whether this very disk has set out to register under this token: then what stands there is its own.
     fn has_registered(&self) -> bool {
-        self.local.document().is_some_and(|document| {
+        self.local.directory.document().is_some_and(|document| {
             document.me == self.own.id
                 && matches!(&document.stage, Stage::Discovering { token } if token == self.token)
         })
@@ -187,9 +188,10 @@ impl<R: Registry> Joining<'_, R> {
     /// Comes before the registration, so that a disk without this note cannot be the one that is registered.
     fn note_registration(&self) -> Result<(), StartError> {
         if !self.has_registered() {
-            let (token, name) = (self.token.to_owned(), self.first.name.clone());
-            let document = Document::discovering(token, self.own.id, name, Nonce(rand::random()));
-            self.local.update(|_| ((), Some(document)))?;
+            let (token, name) = (self.token.to_owned(), self.flags.name.clone());
+            let document =
+                IdentityFile::discovering(token, self.own.id, name, DirectoryId(self.local.host.random()));
+            self.local.directory.replace(document)?;
         }
         Ok(())
     }

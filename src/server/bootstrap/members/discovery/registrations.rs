@@ -6,8 +6,8 @@ use std::time::Duration;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 
-use crate::identity::Plan;
-use crate::initial_cluster::InitialCluster;
+use crate::directory::identity::BootstrapPlan;
+use crate::flags::initial_cluster::InitialCluster;
 
 /// All that is registered under one token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub(super) fn next(listing: &Registrations, own: &OwnEntry, registered: bool) ->
 }
 
 /// Whether the entry of a member that has read the whole roster is gone, and nobody else has taken the token over.
-pub(super) fn has_lost(listing: &Registrations, own: &OwnEntry, plan: &Plan) -> bool {
+pub(super) fn has_lost(listing: &Registrations, own: &OwnEntry, plan: &BootstrapPlan) -> bool {
     let is_listed = |entry: &Entry| plan.members.iter().any(|member| member.id.to_string() == entry.id);
     let is_there = listing.entries.iter().any(|entry| entry.id == own.id.to_string());
     !is_there && listing.size == plan.members.len() && listing.entries.iter().all(is_listed)
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn what_a_registry_has_lost_is_put_back_unless_others_use_it() {
         let members = InitialCluster::parse("a=http://h1:2380,b=http://h2:2380").expect("right");
-        let plan = Plan::new(&members, "t");
+        let plan = BootstrapPlan::new(&members, "t");
         let [a, b] = [0, 1].map(|at| own(plan.members[at].id.0, "m"));
         for (size, entries, lost) in [
             (2, vec![], true),

@@ -1,5 +1,6 @@
 //! A registry of etcd's v2 keys API: discovery.etcd.io and its own program, any etcd up to 3.5 that serves v2,
 //! `kvorumctl discovery serve`.
+#![allow(clippy::disallowed_methods, reason = "discovery services are not simulated")]
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use url::{Position, Url};
 
 use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
 use super::registry::{Registry, RegistryError};
-use crate::peer_http::PeerHttp;
-use crate::service_url::ServiceUrl;
+use crate::flags::service_url::ServiceUrl;
+use crate::host::http::PeerHttp;
 
 /// How long one request may take, as in etcd.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);

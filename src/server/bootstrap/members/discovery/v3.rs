@@ -7,7 +7,7 @@ use kvorum_proto::etcdserverpb as pb;
 
 use super::registrations::{self, Entry, OwnEntry, Refusal, Registrations};
 use super::registry::{Registry, RegistryError};
-use crate::first_start::ServiceV3;
+use crate::flags::ServiceV3;
 
 const PREFIX: &str = "/_etcd/registry";
 

@@ -20,7 +20,7 @@ use kvorum_core::types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use super::safety::{self, Content, Report};
-use crate::identity::{Nonce, Seen};
+use crate::directory::identity::{DirectoryId, PeerRecord};
 
 const WAITING_FOR_FILES: &str = "converting from etcd needs every member. Stop etcd on the others and start Kvorum \
      with the same flags. If a member is lost, start etcd again and remove that member first. Waiting for";
@@ -34,13 +34,13 @@ pub(super) struct Record {
     pub log_end: (u64, u64),
     pub content: Content,
     /// The ID of this member's converted data directory.
-    pub nonce: Nonce,
+    pub nonce: DirectoryId,
     /// The IDs of all members' directories. Empty before the commit, and if the member converted alone.
-    pub disks: Vec<Seen>,
+    pub disks: Vec<PeerRecord>,
 }
 
 impl Record {
-    pub(super) fn new(log_end: (u64, u64), content: Content, nonce: Nonce) -> Self {
+    pub(super) fn new(log_end: (u64, u64), content: Content, nonce: DirectoryId) -> Self {
         Self { log_end, content, nonce, disks: Vec::new() }
     }
 
@@ -68,7 +68,7 @@ pub(super) enum Status {
 }
 
 /// The status of each contacted peer, or why it has none.
-pub(super) type Heard = BTreeMap<MemberId, Result<Status, String>>;
+pub(super) type PeerStatuses = BTreeMap<MemberId, Result<Status, String>>;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -79,30 +79,30 @@ pub(super) enum Step {
 }
 
 /// Returns the latest member list that is known.
-pub(super) fn members<'a>(own: &'a Report, heard: &'a Heard) -> &'a [Member] {
-    match converted(heard).next() {
+pub(super) fn members<'a>(own: &'a Report, statuses: &'a PeerStatuses) -> &'a [Member] {
+    match converted(statuses).next() {
         Some((_, record)) => &record.content.members,
-        None => &source(own, heard).database.members,
+        None => &source(own, statuses).database.members,
     }
 }
 
-fn converted(heard: &Heard) -> impl Iterator<Item = (MemberId, &Record)> {
-    heard.iter().filter_map(|(id, status)| match status {
+fn converted(statuses: &PeerStatuses) -> impl Iterator<Item = (MemberId, &Record)> {
+    statuses.iter().filter_map(|(id, status)| match status {
         Ok(Status::Converted(record)) => Some((*id, record)),
         _ => None,
     })
 }
 
-fn pending(heard: &Heard, id: MemberId) -> Option<(&Report, Option<&Record>)> {
-    match heard.get(&id)? {
+fn pending(statuses: &PeerStatuses, id: MemberId) -> Option<(&Report, Option<&Record>)> {
+    match statuses.get(&id)? {
         Ok(Status::Pending { report, staged }) => Some((report, staged.as_ref())),
         _ => None,
     }
 }
 
 /// Members hear different sets of removed members, so only the listed ones break a tie.
-fn source<'a>(own: &'a Report, heard: &'a Heard) -> &'a Report {
-    let peers = heard.keys().filter_map(|id| pending(heard, *id)).map(|(report, _)| report);
+fn source<'a>(own: &'a Report, statuses: &'a PeerStatuses) -> &'a Report {
+    let peers = statuses.keys().filter_map(|id| pending(statuses, *id)).map(|(report, _)| report);
     let mut reports: Vec<&Report> = peers.chain([own]).collect();
     let Some(first) = safety::most_advanced(&reports) else { return own };
     reports.retain(|report| first.database.lists(report.member));
@@ -110,15 +110,15 @@ fn source<'a>(own: &'a Report, heard: &'a Heard) -> &'a Report {
 }
 
 /// `heard` has no entry for this member.
-pub(super) fn decide(own: &Report, staged: Option<&Record>, heard: &Heard) -> Step {
-    if let Some((peer, record)) = converted(heard).next() {
-        return follow(own.member, staged, peer, record, heard);
+pub(super) fn decide(own: &Report, staged: Option<&Record>, statuses: &PeerStatuses) -> Step {
+    if let Some((peer, record)) = converted(statuses).next() {
+        return follow(own.member, staged, peer, record, statuses);
     }
-    let source = source(own, heard);
+    let source = source(own, statuses);
     let content = &source.database;
     let status = |member: &Member| match member.id == own.member {
         true => Some((own, staged)),
-        false => pending(heard, member.id),
+        false => pending(statuses, member.id),
     };
     if content.lists(source.member) && !content.lists(own.member) {
         let reason = format!(
@@ -128,7 +128,7 @@ pub(super) fn decide(own: &Report, staged: Option<&Record>, heard: &Heard) -> St
         );
         return Step::Refuse { code: ReasonCode::DataLost, reason };
     }
-    let missing = waiting_for(&content.members, heard, |member| status(member).is_none());
+    let missing = waiting_for(&content.members, statuses, |member| status(member).is_none());
     if !missing.is_empty() {
         return Step::Wait { reason: WAITING_FOR_FILES, peers: missing };
     }
@@ -152,19 +152,25 @@ pub(super) fn decide(own: &Report, staged: Option<&Record>, heard: &Heard) -> St
         return Step::Stage { source: source_member.clone(), content: content.clone() };
     };
     let disk = |member: &Member| {
-        Some(Seen::first(member.id, status(member)?.1.filter(is_current)?.nonce, &member.name))
+        Some(PeerRecord::first(member.id, status(member)?.1.filter(is_current)?.nonce, &member.name))
     };
     match content.members.iter().map(disk).collect() {
         Some(disks) => Step::Commit(Record { disks, ..staged.clone() }),
         None => Step::Wait {
             reason: WAITING_FOR_IMPORT,
-            peers: waiting_for(&content.members, heard, |member| disk(member).is_none()),
+            peers: waiting_for(&content.members, statuses, |member| disk(member).is_none()),
         },
     }
 }
 
 /// Decides once `peer` has committed `record`.
-fn follow(me: MemberId, staged: Option<&Record>, peer: MemberId, record: &Record, heard: &Heard) -> Step {
+fn follow(
+    me: MemberId,
+    staged: Option<&Record>,
+    peer: MemberId,
+    record: &Record,
+    statuses: &PeerStatuses,
+) -> Step {
     let members = &record.content.members;
     let Some(staged) = staged.filter(|staged| record.names(me, staged)) else {
         let peer = members.iter().find(|member| member.id == peer).map_or(peer.to_string(), safety::describe);
@@ -175,15 +181,16 @@ fn follow(me: MemberId, staged: Option<&Record>, peer: MemberId, record: &Record
         );
         return Step::Refuse { code: ReasonCode::DataLost, reason };
     };
-    let is_converted =
-        |member: &Member| converted(heard).any(|(id, other)| id == member.id && other.disks == record.disks);
+    let is_converted = |member: &Member| {
+        converted(statuses).any(|(id, other)| id == member.id && other.disks == record.disks)
+    };
     let is_staged = |member: &Member| {
-        let staged = pending(heard, member.id).and_then(|(_, staged)| staged);
+        let staged = pending(statuses, member.id).and_then(|(_, staged)| staged);
         member.id == me || staged.is_some_and(|staged| record.names(member.id, staged))
     };
     let voters = || members.iter().filter(|member| !member.is_learner);
     let has_majority = 2 * voters().filter(|voter| is_converted(voter)).count() > voters().count();
-    let peers = waiting_for(members, heard, |member| !is_converted(member) && !is_staged(member));
+    let peers = waiting_for(members, statuses, |member| !is_converted(member) && !is_staged(member));
     if has_majority || peers.is_empty() {
         Step::Commit(Record { disks: record.disks.clone(), ..staged.clone() })
     } else {
@@ -191,9 +198,13 @@ fn follow(me: MemberId, staged: Option<&Record>, peer: MemberId, record: &Record
     }
 }
 
-fn waiting_for(members: &[Member], heard: &Heard, is_missing: impl Fn(&Member) -> bool) -> Vec<Waiting> {
+fn waiting_for(
+    members: &[Member],
+    statuses: &PeerStatuses,
+    is_missing: impl Fn(&Member) -> bool,
+) -> Vec<Waiting> {
     let describe = |member: &Member| {
-        let because = match heard.get(&member.id) {
+        let because = match statuses.get(&member.id) {
             None => "not contacted yet".to_owned(),
             Some(Err(error)) if member.has_started() => error.clone(),
             Some(Err(error)) => format!("was added to etcd but has never started; {error}"),
@@ -209,10 +220,10 @@ fn waiting_for(members: &[Member], heard: &Heard, is_missing: impl Fn(&Member) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::convert::safety::tests::report;
+    use crate::steps::convert::safety::tests::report;
 
     fn staged(nonce: u64) -> Record {
-        Record::new((10, 2), report(3, 10, 10).database, Nonce(nonce))
+        Record::new((10, 2), report(3, 10, 10).database, DirectoryId(nonce))
     }
 
     fn peer(id: u64, staged: Option<Record>) -> (MemberId, Result<Status, String>) {
@@ -224,8 +235,8 @@ mod tests {
     }
 
     fn committed(nonces: [u64; 3]) -> Record {
-        let heard = [peer(2, Some(staged(nonces[1]))), peer(3, Some(staged(nonces[2])))];
-        match decide(&report(1, 5, 5), Some(&staged(nonces[0])), &heard.into()) {
+        let statuses = [peer(2, Some(staged(nonces[1]))), peer(3, Some(staged(nonces[2])))];
+        match decide(&report(1, 5, 5), Some(&staged(nonces[0])), &statuses.into()) {
             Step::Commit(record) => record,
             step => panic!("{step:?}"),
         }
@@ -248,9 +259,9 @@ mod tests {
             matches!(step, Step::Stage { source, content } if source.name == "m2" && content.index == 10)
         );
         let outdated = Record { content: report(3, 9, 9).database, ..staged(3) };
-        let heard = [peer(2, Some(staged(2))), peer(3, Some(outdated.clone()))].into();
-        assert_waits_for(decide(&own, Some(&staged(1)), &heard), "m3");
-        assert!(matches!(decide(&own, Some(&outdated), &heard), Step::Stage { .. }));
+        let statuses = [peer(2, Some(staged(2))), peer(3, Some(outdated.clone()))].into();
+        assert_waits_for(decide(&own, Some(&staged(1)), &statuses), "m3");
+        assert!(matches!(decide(&own, Some(&outdated), &statuses), Step::Stage { .. }));
         assert_eq!(committed([1, 2, 3]).disks.iter().map(|disk| disk.nonce.0).collect::<Vec<_>>(), [1, 2, 3]);
     }
 
@@ -270,7 +281,7 @@ mod tests {
     fn an_interrupted_member_follows_a_commit_only_if_etcd_cannot_have_run() {
         let (own, record) = (report(1, 5, 5), committed([1, 2, 3]));
         let done = |id| (MemberId(id), Ok(Status::Converted(record.clone())));
-        let resume = |heard: [_; 2]| decide(&own, Some(&staged(1)), &heard.into());
+        let resume = |statuses: [_; 2]| decide(&own, Some(&staged(1)), &statuses.into());
         assert_eq!(resume([done(2), done(3)]), Step::Commit(record.clone()));
         assert_eq!(resume([done(2), peer(3, Some(staged(3)))]), Step::Commit(record.clone()));
         assert_waits_for(resume([done(2), down(3)]), "m3");

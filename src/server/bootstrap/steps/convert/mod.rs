@@ -10,12 +10,15 @@
 //! | Commit | Records all members' IDs, archives etcd's files and starts as a restored member | |
 //!
 //! `safety` explains why no acknowledged write is lost, and `agreement` why at most one cluster results. `peers`
-//! carries the reports and the database. `undo` returns a member to etcd.
+//! carries the reports and the database, and `ticket` restricts the database to members. `undo` returns a member
+//! to etcd.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "etcd's files are not simulated")]
 
 mod agreement;
 mod open;
 mod peers;
 mod safety;
+mod ticket;
 mod undo;
 
 use std::collections::BTreeMap;
@@ -25,39 +28,53 @@ use std::time::Duration;
 
 use kvorum_client::ServerState;
 use kvorum_core::membership::Member;
-use kvorum_core::types::Revision;
 use kvorum_snapshot::Checksum;
 use kvorum_storage::fs::{Disk, Fs};
 use kvorum_storage::{DataDir, OpenError, Staging, read_json, write_json_durably};
+use parking_lot::RwLock;
 
 use agreement::{Record, Status, Step};
 use open::EtcdMember;
 pub use open::{Opened, open_data_dir};
 pub(crate) use peers::routes;
 use safety::{Content, Report};
+use ticket::Tickets;
 pub use undo::{UndoError, undo_conversion};
 
-use crate::first_start::FirstStart;
-use crate::identity::{Document, Nonce, Seen};
-use crate::local_member::LocalMember;
-use crate::progress::ProgressLog;
-use crate::restore::{self, RestoredMember};
+use crate::directory::identity::{DirectoryId, IdentityFile, PeerRecord};
+use crate::flags::BootstrapFlags;
+use crate::status::local_member::LocalMember;
+use crate::status::progress::ProgressLog;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
+/// The state that the conversion shares with its routes.
+pub(crate) struct Conversion {
+    local: Arc<LocalMember>,
+    /// Set while etcd's files are still in the data directory.
+    converting: RwLock<Option<Converting>>,
+    tickets: Tickets,
+}
+
+impl Conversion {
+    pub(crate) fn new(local: Arc<LocalMember>) -> Self {
+        Self { tickets: Tickets::new(&local.host), converting: RwLock::default(), local }
+    }
+}
+
 /// What a member serves to its peers while etcd's files are in place.
 #[derive(Clone)]
-pub(crate) struct Converting {
+struct Converting {
     etcd: Arc<EtcdMember>,
     status: Status,
 }
 
-/// See [`crate::Founding::data_dir`].
+/// See [`crate::Bootstrapper::data_dir`].
 pub(crate) async fn finish(
-    local: &LocalMember,
-    flags: &FirstStart,
+    conversion: &Conversion,
+    flags: &BootstrapFlags,
     opened: Opened,
 ) -> Result<DataDir, OpenError> {
     let etcd = match opened {
@@ -66,23 +83,28 @@ pub(crate) async fn finish(
     };
     let failed =
         |error: Failure| OpenError::Import { folder: etcd.layout.root.clone(), reason: error.to_string() };
-    convert(local, flags, &etcd).await.map_err(failed)?;
+    convert(conversion, flags, &etcd).await.map_err(failed)?;
     let data = open::open_converted(&etcd.layout)?;
-    local.reload().map_err(|error| failed(error.into()))?;
-    *local.converting.write() = None;
+    conversion.local.directory.reload().map_err(|error| failed(error.into()))?;
+    *conversion.converting.write() = None;
     Ok(data)
 }
 
-async fn convert(local: &LocalMember, flags: &FirstStart, etcd: &Arc<EtcdMember>) -> Result<(), Failure> {
-    let publish = |status| *local.converting.write() = Some(Converting { etcd: etcd.clone(), status });
+async fn convert(
+    conversion: &Conversion,
+    flags: &BootstrapFlags,
+    etcd: &Arc<EtcdMember>,
+) -> Result<(), Failure> {
+    let local = &conversion.local;
+    let publish = |status| *conversion.converting.write() = Some(Converting { etcd: etcd.clone(), status });
     publish(Status::Reading);
     local.set_report(ServerState::Starting, "reading etcd's database", Vec::new());
     let (report, mut staged) = blocking(etcd, read_files).await?;
-    let (mut log, mut heard) = (ProgressLog::new("conversion from etcd is waiting"), BTreeMap::new());
+    let (mut log, mut statuses) = (ProgressLog::new("conversion from etcd is waiting"), BTreeMap::new());
     loop {
         publish(Status::Pending { report: report.clone(), staged: staged.clone() });
-        heard = peers::survey(local, flags, etcd, &report, &heard).await;
-        match agreement::decide(&report, staged.as_ref(), &heard) {
+        statuses = peers::survey(conversion, flags, etcd, &report, &statuses).await;
+        match agreement::decide(&report, staged.as_ref(), &statuses) {
             Step::Wait { reason, peers } => log.report(local, ServerState::Starting, reason, peers),
             Step::Refuse { code, reason } => log.report_refused(local, code, &reason, Vec::new()),
             Step::Stage { source, content } => {
@@ -90,7 +112,7 @@ async fn convert(local: &LocalMember, flags: &FirstStart, etcd: &Arc<EtcdMember>
                 publish(Status::Pending { report: report.clone(), staged: None });
                 let reason = format!("importing the etcd database of {}", safety::describe(&source));
                 local.set_report(ServerState::Starting, &reason, Vec::new());
-                match stage(local, etcd, &report, &source, content).await? {
+                match stage(conversion, etcd, &report, &source, content).await? {
                     Ok(record) => {
                         staged = Some(record);
                         continue;
@@ -122,7 +144,7 @@ fn read_files(etcd: &EtcdMember) -> Result<(Report, Option<Record>), Failure> {
 
 /// Fills the staging directory. The inner error says why the download failed, which is worth another attempt.
 async fn stage(
-    local: &LocalMember,
+    conversion: &Conversion,
     etcd: &Arc<EtcdMember>,
     own: &Report,
     source: &Member,
@@ -131,7 +153,9 @@ async fn stage(
     let staging = blocking(etcd, |etcd| Ok(Staging::create(&etcd.layout.root)?)).await?;
     let is_remote = own.database.fingerprint != content.fingerprint;
     tracing::info!(source = %source.id, index = content.index, is_remote, "importing etcd database");
-    if is_remote && let Err(error) = peers::download(local, source, &content, &staging.download()).await? {
+    if is_remote
+        && let Err(error) = peers::download(conversion, source, &content, &staging.download()).await?
+    {
         return Ok(Err(format!("cannot copy the etcd database of {}: {error}", safety::describe(source))));
     }
     blocking(etcd, move |etcd| {
@@ -148,7 +172,7 @@ async fn stage(
         if is_remote {
             Disk::default().remove(&database)?;
         }
-        let record = Record::new(etcd.wal.entries.end(), content, Nonce(rand::random()));
+        let record = Record::new(etcd.wal.entries.end(), content, DirectoryId(rand::random()));
         write_json_durably(&staging.conversion(), &record)?;
         staging.keep();
         Ok(Ok(record))
@@ -158,23 +182,25 @@ async fn stage(
 
 fn commit(etcd: &EtcdMember, record: &Record) -> Result<(), Failure> {
     let Content { revision, members, .. } = &record.content;
-    let (member, cluster, revision) = (etcd.me, etcd.cluster, Revision(*revision));
-    let restored = RestoredMember { member, cluster, revision, peers: members.clone() };
-    let peers: Vec<Seen> = record.disks.iter().filter(|disk| disk.member != member).cloned().collect();
-    let identity =
-        Document { seen: peers, ..restore::identity(&restored, record.epoch_hash(), record.nonce) };
+    let (member, cluster, revision) = (etcd.me, etcd.cluster, *revision);
+    let restored =
+        IdentityFile::restored(cluster, member, members.clone(), record.epoch_hash(), record.nonce);
+    let peers: Vec<PeerRecord> = record.disks.iter().filter(|disk| disk.member != member).cloned().collect();
+    let identity = IdentityFile { seen: peers, ..restored };
     let staging = Staging::reopen(&etcd.layout.root)?;
     write_json_durably(&staging.conversion(), record)?;
     write_json_durably(&staging.identity(), &identity)?;
     staging.guard_archive()?;
     let archive = staging.replace_etcd(etcd.layout.wal_dir.as_deref())?;
-    tracing::info!(revision = revision.0, original_files = %archive.display(), "imported etcd data directory");
+    tracing::info!(revision, original_files = %archive.display(), "imported etcd data directory");
     Ok(())
 }
 
 /// Returns false for a directory from `etcdutl snapshot restore`, which is a restore to its peers.
 pub(crate) fn was_converted_with_peers(local: &LocalMember) -> bool {
-    read_json::<Record>(&local.layout.conversion())
+    local
+        .host
+        .read_json::<Record>(&local.directory.layout.conversion())
         .ok()
         .flatten()
         .is_some_and(|record| !record.disks.is_empty())

@@ -14,10 +14,11 @@ use kvorum_storage::{DataDir, EtcdFiles, Layout, OpenError, Staging, write_json_
 use super::Failure;
 use super::agreement::Record;
 use super::safety::{Content, Report};
-use crate::first_start::{FirstStart, Recover};
-use crate::identity::Nonce;
-use crate::local_member::OWNER_FILE;
-use crate::restore::{RestoredMember, write_member};
+use crate::directory::identity::DirectoryId;
+use crate::directory::store::OWNER_FILE;
+use crate::flags::{BootstrapFlags, Recover};
+use crate::host::Host;
+use crate::steps::restore::{RestoredMember, write_member};
 
 const HOW_TO_MIGRATE: &str = "No file was changed. Start etcd on this directory and stop it with SIGTERM. Or run \
      etcdctl snapshot save, and restore that file with kvorumctl snapshot restore (docs/move/convert-from-etcd.md)";
@@ -25,7 +26,7 @@ const HOW_TO_MIGRATE: &str = "No file was changed. Start etcd on this directory 
 /// A data directory that this process has locked.
 pub enum Opened {
     Kvorum(DataDir),
-    /// [`crate::Founding::data_dir`] converts it together with the other members.
+    /// [`crate::Bootstrapper::data_dir`] converts it together with the other members.
     Etcd(Arc<EtcdMember>),
 }
 
@@ -64,7 +65,11 @@ impl EtcdMember {
 }
 
 /// Opens the server's data directory, and converts it if it belongs to etcd and needs no other member. Blocks.
-pub fn open_data_dir(root: &Path, wal_dir: Option<&Path>, flags: &FirstStart) -> Result<Opened, OpenError> {
+pub fn open_data_dir(
+    root: &Path,
+    wal_dir: Option<&Path>,
+    flags: &BootstrapFlags,
+) -> Result<Opened, OpenError> {
     let layout = Layout::new(root, wal_dir);
     let failed = |error: Failure| OpenError::Import { folder: root.to_owned(), reason: error.to_string() };
     if let Some(etcd) = read_etcd(&layout, flags).map_err(failed)? {
@@ -92,7 +97,7 @@ pub(super) fn open_converted(layout: &Layout) -> Result<DataDir, OpenError> {
     Ok(data)
 }
 
-fn read_etcd(layout: &Layout, flags: &FirstStart) -> Result<Option<EtcdMember>, Failure> {
+fn read_etcd(layout: &Layout, flags: &BootstrapFlags) -> Result<Option<EtcdMember>, Failure> {
     let Some(files) = EtcdFiles::find(&layout.root, layout.wal_dir.as_deref())? else { return Ok(None) };
     for identity in [layout.identity(), files.wal_dir.join(OWNER_FILE)] {
         if identity.try_exists()? {
@@ -131,15 +136,15 @@ fn convert_alone(etcd: &EtcdMember) -> Result<(), Failure> {
     let content = etcd.report(revision.0, snapshot.fingerprint).database;
     let restored =
         RestoredMember { member: etcd.me, cluster: etcd.cluster, revision, peers: members.clone() };
-    let nonce = Nonce(rand::random());
-    write_member(&staging, segments, snapshot, &restored, nonce)?;
+    let nonce = DirectoryId(rand::random());
+    write_member(&Host::default(), &staging, segments, snapshot, &restored, nonce)?;
     write_json_durably(&staging.conversion(), &Record::new(etcd.wal.entries.end(), content, nonce))?;
     let archive = staging.replace_etcd(etcd.layout.wal_dir.as_deref())?;
     tracing::info!(revision = revision.0, original_files = %archive.display(), "imported etcd data directory");
     Ok(())
 }
 
-fn check_flags(flags: &FirstStart) -> Result<(), String> {
+fn check_flags(flags: &BootstrapFlags) -> Result<(), String> {
     let (allowed, needed) = (flags.max_feature_level, Image::FEATURE_LEVEL);
     if flags.hold {
         Err("--kvorum-hold forbids changes to the directory; remove the flag".to_owned())

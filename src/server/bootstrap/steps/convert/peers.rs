@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{self, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
 use futures::future::join_all;
-use http::Method;
+use http::{HeaderMap, Request, StatusCode};
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::types::{ClusterId, MemberId};
@@ -20,16 +19,17 @@ use kvorum_storage::read_json;
 use kvorum_telemetry::http_guard::plain;
 use serde::{Deserialize, Serialize};
 
-use super::agreement::{self, Heard, Record, Status};
+use super::agreement::{self, PeerStatuses, Record, Status};
 use super::open::EtcdMember;
 use super::safety::{Content, Report};
-use super::{Converting, Failure};
-use crate::first_start::FirstStart;
-use crate::identity::Stage;
-use crate::local_member::LocalMember;
+use super::{Conversion, Converting, Failure};
+use crate::directory::identity::Stage;
+use crate::flags::BootstrapFlags;
+use crate::status::local_member::LocalMember;
 
 const STATUS_PATH: &str = "/kvorum/convert/status";
 const DATABASE_PATH: &str = "/kvorum/convert/database";
+const TICKET_HEADER: &str = "kvorum-conversion-ticket";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The HTTP client accepts 8 MiB.
@@ -40,30 +40,36 @@ struct StatusResponse {
     cluster: ClusterId,
     member: MemberId,
     status: Status,
+    /// Empty from a converted member, and from Kvorum 0.3.
+    #[serde(default, rename = "ticketDigest")]
+    ticket_digest: String,
 }
 
-pub(crate) fn routes() -> Router<Arc<LocalMember>> {
+pub(crate) fn routes(conversion: Arc<Conversion>) -> Router {
     Router::new()
         .route(STATUS_PATH, get(serve_status))
         .route(&format!("{DATABASE_PATH}/{{fingerprint}}/{{offset}}"), get(serve_chunk))
+        .with_state(conversion)
 }
 
-async fn serve_status(State(local): State<Arc<LocalMember>>) -> Response {
-    let converting = local.converting.read().clone();
+async fn serve_status(State(conversion): State<Arc<Conversion>>) -> Response {
+    let (local, converting) = (&conversion.local, conversion.converting.read().clone());
     if let Some(Converting { etcd, status }) = converting {
-        return Json(StatusResponse { cluster: etcd.cluster, member: etcd.me, status }).into_response();
+        let ticket_digest = conversion.tickets.own_digest();
+        return Json(StatusResponse { cluster: etcd.cluster, member: etcd.me, status, ticket_digest })
+            .into_response();
     }
-    let Some(document) = local
-        .document()
-        .filter(|document| !matches!(document.stage, Stage::Founding { .. } | Stage::Discovering { .. }))
-    else {
+    let Some(document) = local.directory.document().filter(|document| {
+        !matches!(document.stage, Stage::Bootstrapping { .. } | Stage::Discovering { .. })
+    }) else {
         return plain(StatusCode::CONFLICT, "its data directory is empty\n");
     };
-    let path = local.layout.conversion();
+    let path = local.directory.layout.conversion();
     match tokio::task::spawn_blocking(move || read_json::<Record>(&path)).await {
         Ok(Ok(Some(record))) if !record.disks.is_empty() => {
-            let status = Status::Converted(record);
-            Json(StatusResponse { cluster: document.cluster, member: document.me, status }).into_response()
+            let (status, ticket_digest) = (Status::Converted(record), String::new());
+            Json(StatusResponse { cluster: document.cluster, member: document.me, status, ticket_digest })
+                .into_response()
         }
         Ok(Ok(Some(_))) => plain(
             StatusCode::CONFLICT,
@@ -76,10 +82,16 @@ async fn serve_status(State(local): State<Arc<LocalMember>>) -> Response {
 
 /// The response after the last chunk is empty. The fingerprint keeps the chunks of two databases apart.
 async fn serve_chunk(
-    State(local): State<Arc<LocalMember>>,
+    State(conversion): State<Arc<Conversion>>,
     extract::Path((fingerprint, offset)): extract::Path<(u64, u64)>,
+    headers: HeaderMap,
 ) -> Response {
-    let converting = local.converting.read().clone();
+    if !headers.get(TICKET_HEADER).is_some_and(|ticket| conversion.tickets.admits(ticket.as_bytes())) {
+        let message = "it has not verified the caller at a member's peer URL; if this persists, run the same Kvorum \
+                       release on all members\n";
+        return plain(StatusCode::FORBIDDEN, message);
+    }
+    let converting = conversion.converting.read().clone();
     let etcd = match converting {
         Some(Converting { etcd, status: Status::Pending { report, .. } })
             if report.database.fingerprint == fingerprint =>
@@ -98,12 +110,12 @@ async fn serve_chunk(
 
 /// Asks the members in this member's own database, and those in the latest list of the `earlier` round.
 pub(super) async fn survey(
-    local: &LocalMember,
-    flags: &FirstStart,
+    conversion: &Conversion,
+    flags: &BootstrapFlags,
     etcd: &EtcdMember,
     own: &Report,
-    earlier: &Heard,
-) -> Heard {
+    earlier: &PeerStatuses,
+) -> PeerStatuses {
     let mut contacts = agreement::members(own, earlier).to_vec();
     let is_new = |member: &&Member| contacts.iter().all(|contact| contact.id != member.id);
     let former: Vec<Member> = own.database.members.iter().filter(is_new).cloned().collect();
@@ -116,16 +128,20 @@ pub(super) async fn survey(
         );
     }
     contacts.retain(|contact| contact.id != own.member);
-    let responses = join_all(contacts.iter().map(|contact| ask_status(local, etcd.cluster, contact))).await;
-    let mut heard = Heard::new();
+    let responses =
+        join_all(contacts.iter().map(|contact| ask_status(&conversion.local, etcd.cluster, contact))).await;
+    let mut statuses = PeerStatuses::new();
     for (contact, response) in contacts.iter().zip(responses) {
         match response {
             Ok(response) if response.member == own.member => None,
-            Ok(response) => heard.insert(response.member, Ok(response.status)),
-            Err(error) => heard.insert(contact.id, Err(error)),
+            Ok(response) => {
+                conversion.tickets.record(&own.database.members, contact, &response.ticket_digest);
+                statuses.insert(response.member, Ok(response.status))
+            }
+            Err(error) => statuses.insert(contact.id, Err(error)),
         };
     }
-    heard
+    statuses
 }
 
 async fn ask_status(
@@ -133,7 +149,7 @@ async fn ask_status(
     cluster: ClusterId,
     peer: &Member,
 ) -> Result<StatusResponse, String> {
-    let body = request(local, peer, STATUS_PATH, STATUS_TIMEOUT).await?;
+    let body = request(local, peer, STATUS_PATH, None, STATUS_TIMEOUT).await?;
     let response: StatusResponse =
         serde_json::from_slice(&body).map_err(|error| format!("sent an invalid status: {error}"))?;
     if response.cluster != cluster {
@@ -147,7 +163,7 @@ async fn ask_status(
 
 /// Copies the source's database to `path`. The inner error is the peer's or the network's.
 pub(super) async fn download(
-    local: &LocalMember,
+    conversion: &Conversion,
     source: &Member,
     content: &Content,
     path: &Path,
@@ -155,7 +171,15 @@ pub(super) async fn download(
     let (file, mut offset) = (Disk::default().create(path)?, 0);
     loop {
         let chunk_path = format!("{DATABASE_PATH}/{}/{offset}", content.fingerprint);
-        let chunk = match request(local, source, &chunk_path, CHUNK_TIMEOUT).await {
+        let chunk = match request(
+            &conversion.local,
+            source,
+            &chunk_path,
+            Some(&conversion.tickets.own),
+            CHUNK_TIMEOUT,
+        )
+        .await
+        {
             Ok(chunk) if !chunk.is_empty() => chunk,
             end => return Ok(end.map(drop)),
         };
@@ -166,10 +190,19 @@ pub(super) async fn download(
 }
 
 /// Tries each of the peer's URLs until one responds.
-async fn request(local: &LocalMember, peer: &Member, path: &str, timeout: Duration) -> Result<Bytes, String> {
+async fn request(
+    local: &LocalMember,
+    peer: &Member,
+    path: &str,
+    ticket: Option<&str>,
+    timeout: Duration,
+) -> Result<Bytes, String> {
     let mut failure = "no peer URL".to_owned();
     for url in peer.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()) {
-        match local.http.ask(&url, Method::GET, path, Bytes::new(), timeout).await {
+        let request =
+            ticket.iter().fold(Request::get(path), |request, ticket| request.header(TICKET_HEADER, *ticket));
+        let request = request.body(Bytes::new()).map_err(|error| error.to_string())?;
+        match local.host.http.send(&url, request, timeout).await {
             Ok(response) if response.status == 200 => return Ok(response.body),
             Ok(response) if response.status == 404 => return Err("still runs etcd".to_owned()),
             Ok(response) => {

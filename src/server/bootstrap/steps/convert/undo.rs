@@ -6,13 +6,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kvorum_client::Names;
 use kvorum_snapshot::etcd_wal::WalSummary;
 use kvorum_storage::{DataDir, EtcdArchive, EtcdFiles, Layout, OpenError, read_json};
 
 use super::agreement::Record;
+use crate::directory::store::{MemberDirectory, OWNER_FILE};
 use crate::error::Error;
-use crate::local_member::{LocalMember, OWNER_FILE};
+use crate::host::Host;
 
 const USE_SNAPSHOT: &str =
     "To return to etcd, start Kvorum, save a snapshot and restore it with etcd's etcdutl";
@@ -59,11 +59,11 @@ fn check(layout: &Layout, archive: &EtcdArchive) -> Result<DataDir, UndoError> {
     let path = if is_half_moved { layout.staged_conversion() } else { layout.conversion() };
     let record: Record = read_json(&path)?.ok_or_else(not_converted)?;
     let data = DataDir::open(&layout.root, layout.wal_dir.as_deref())?;
-    let local = LocalMember::open(&data, Names::default()).map_err(Error::from)?;
-    local.check_formats().map_err(Error::from)?;
-    let document = local.document().ok_or_else(not_converted)?;
+    let directory = MemberDirectory::open(&Host::default(), data.layout()).map_err(Error::from)?;
+    directory.check_formats().map_err(Error::from)?;
+    let document = directory.document().ok_or_else(not_converted)?;
     if document.has_started() {
-        local.unfit().map_or(Ok(()), |reason| Err(Error::Refused(reason)))?;
+        directory.why_unusable().map_or(Ok(()), |reason| Err(Error::Refused(reason)))?;
         if kvorum_raft::has_changed_since_import(data.wal())? {
             return Err(UndoError::Changed);
         }

@@ -1,31 +1,28 @@
 //! Creates a member of a new cluster from an etcd snapshot.
 //!
-//! [`restore`] reads a snapshot file, and `crate::convert` a data directory of etcd. Both write a checkpoint and
+//! [`restore`] reads a snapshot file, and `convert` a data directory of etcd. Both write a checkpoint and
 //! an identity in stage `restored`. At the first start, `quorum` waits for a majority with the same data.
 //!
 //! Member and cluster IDs depend only on the flags, so the old cluster may have the same ones. The snapshot's
 //! fingerprint is therefore part of the epoch, which every peer connection checks. [`kvorum_raft::Lineage`] keeps
 //! two restores of the same snapshot apart.
 
-pub(super) mod quorum;
+pub(crate) mod quorum;
 
 use std::io;
 use std::path::PathBuf;
 
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
-use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId, Revision};
 use kvorum_snapshot::{Checksum, FileError, Progress, Snapshot};
-use kvorum_state::apply::Image;
+use kvorum_storage::Staging;
 use kvorum_storage::segments::Segments;
-use kvorum_storage::{Staging, write_json_durably};
 
-use crate::first_start::{describe_url_mismatch, parse_initial_cluster};
-use crate::identity::{Document, Nonce, Owner, Stage};
-use crate::ids;
-
-const EPOCH_PREFIX: &str = "snapshot";
+use crate::directory::identity::{DirectoryId, IdentityFile};
+use crate::directory::ids;
+use crate::flags::{describe_url_mismatch, parse_initial_cluster};
+use crate::host::Host;
 
 /// The argument and flags of `etcdutl snapshot restore`.
 #[derive(Clone, Debug)]
@@ -72,19 +69,30 @@ pub enum RestoreError {
 
 /// Creates a data directory from a snapshot file. Leaves nothing behind if it fails. Blocks.
 pub fn restore(options: &RestoreOptions, progress: Progress<'_>) -> Result<RestoredMember, RestoreError> {
+    restore_on(&Host::default(), options, progress)
+}
+
+/// Like [`restore`], but writes to the volume of `host`. The snapshot is always a real file.
+pub fn restore_on(
+    host: &Host,
+    options: &RestoreOptions,
+    progress: Progress<'_>,
+) -> Result<RestoredMember, RestoreError> {
     if options.mark_compacted != (options.bump_revision > 0) {
         return Err(RestoreError::BumpFlags);
     }
     let (member, peers) = initial_members(options).map_err(RestoreError::InvalidMembers)?;
-    if !Staging::is_vacant(&options.data_dir) {
+    if !Staging::is_vacant_on(&*host.volume, &options.data_dir) {
         return Err(RestoreError::DataDirNotEmpty(options.data_dir.clone()));
     }
-    if let Some(wal_dir) = options.wal_dir.clone().filter(|wal_dir| !Staging::is_vacant(wal_dir)) {
+    if let Some(wal_dir) =
+        options.wal_dir.clone().filter(|wal_dir| !Staging::is_vacant_on(&*host.volume, wal_dir))
+    {
         return Err(RestoreError::WalDirExists(wal_dir));
     }
     let checksum = if options.skip_hash_check { Checksum::Ignore } else { Checksum::Require };
     let write_error = |error| RestoreError::Write(options.data_dir.clone(), error);
-    let staging = Staging::create(&options.data_dir).map_err(write_error)?;
+    let staging = Staging::create_on(host.volume.clone(), &options.data_dir).map_err(write_error)?;
     let segments = staging.open_segments().map_err(write_error)?;
     let snapshot = kvorum_snapshot::load_file(
         &options.snapshot,
@@ -99,7 +107,8 @@ pub fn restore(options: &RestoreOptions, progress: Progress<'_>) -> Result<Resto
     })?;
     let cluster = ids::cluster_id(peers.iter().map(|peer| peer.id));
     let restored = RestoredMember { member, cluster, revision: snapshot.image.store().revision(), peers };
-    write_member(&staging, segments, snapshot, &restored, Nonce(rand::random())).map_err(write_error)?;
+    write_member(host, &staging, segments, snapshot, &restored, DirectoryId(host.random()))
+        .map_err(write_error)?;
     staging.commit().map_err(write_error)?;
     Ok(restored)
 }
@@ -126,32 +135,22 @@ fn initial_members(options: &RestoreOptions) -> Result<(MemberId, Vec<Member>), 
     Ok((ids::member_id(cluster.urls_of(name).unwrap_or_default(), token), members))
 }
 
-pub(super) fn write_member(
+pub(crate) fn write_member(
+    host: &Host,
     staging: &Staging,
     segments: Segments,
     snapshot: Snapshot,
     restored: &RestoredMember,
-    nonce: Nonce,
+    nonce: DirectoryId,
 ) -> io::Result<()> {
-    kvorum_raft::write_imported_checkpoint(&staging.snap(), &segments, snapshot.image, &restored.peers)?;
-    write_json_durably(&staging.identity(), &identity(restored, snapshot.fingerprint, nonce))
-}
-
-pub(super) fn identity(restored: &RestoredMember, fingerprint: u64, nonce: Nonce) -> Document {
-    let own = restored.peers.iter().find(|peer| peer.id == restored.member);
-    let name = own.map(|own| own.name.clone()).unwrap_or_default();
-    let plan =
-        format!("{EPOCH_PREFIX}{fingerprint:016x}").parse().expect("24 letters and digits are a plan ID");
-    let stage = Stage::Restored { members: restored.peers.clone() };
-    Document {
-        epoch: Epoch::default().next(plan),
-        readable_since: Image::FEATURE_LEVEL.first_release().expect("this release supports the level"),
-        lineage: vec![Owner { member: restored.member, nonce }],
-        ..Document::unstarted(stage, restored.cluster, restored.member, name, nonce)
-    }
-}
-
-/// Returns the fingerprint of the snapshot, if a restore began this epoch.
-pub(super) fn snapshot_of(epoch: &Epoch) -> Option<&str> {
-    epoch.plan()?.as_str().strip_prefix(EPOCH_PREFIX)
+    let RestoredMember { member, cluster, peers, .. } = restored;
+    kvorum_raft::write_imported_checkpoint_on(
+        host.volume.clone(),
+        &staging.snap(),
+        &segments,
+        snapshot.image,
+        peers,
+    )?;
+    let identity = IdentityFile::restored(*cluster, *member, peers.clone(), snapshot.fingerprint, nonce);
+    host.write_json(&staging.identity(), &identity)
 }

@@ -44,9 +44,9 @@ fn damaged(member: usize, log: &[u8], committed: usize, voters: usize) -> Surviv
 }
 
 /// All that could be known to the good.
-fn known(voters: usize) -> Known {
-    let recorded = Recorded { voters: hex(1..=voters), ..Recorded::default() };
-    Known { recorded: Some(recorded), refuses_by_hand: true, ..Known::default() }
+fn known(voters: usize) -> Evidence {
+    let recorded = RecordedMembership { voters: hex(1..=voters), ..RecordedMembership::default() };
+    Evidence { recorded: Some(recorded), refuses_by_hand: true, ..Evidence::default() }
 }
 
 #[test]
@@ -64,13 +64,23 @@ fn one_disk_of_three_is_a_plan_that_may_lose() {
     assert_eq!(token.to_string(), format!("1-{}/2/d2/4.3/{BUMP}", plan.id));
 }
 
+#[test]
+fn copies_are_no_majority_and_never_lossless() {
+    let mut survivors = [1, 2, 3].map(|member| disk(member, &[1, 1], 2, 3));
+    survivors[0].position.copied = true;
+    assert_eq!(plan(&survivors, &known(3)), Err(PlanError::MajorityIsThere { whole: 2, voters: 3 }));
+    survivors[1].position.copied = true;
+    let members = ["db-1", "db-2"].map(str::to_owned).into();
+    assert_eq!(plan(&survivors, &known(3)).unwrap().verdict.why(), [LossRisk::OtherVolumes { members }]);
+}
+
 /// Clients have seen its revisions, which were left out as well.
 #[test]
 fn a_life_that_is_lost_was_ahead_by_as_much() {
     let mut seen = 0;
     for lives in 0..9 {
         let epoch = if lives == 0 { "0".to_owned() } else { format!("{lives}-aa") };
-        let known = Known { epoch: epoch.parse().unwrap(), ..known(3) };
+        let known = Evidence { epoch: epoch.parse().unwrap(), ..known(3) };
         let plan = plan(&[disk(2, &[1, 1, 4], 2, 3)], &known).unwrap();
         // Even if all lives before it went on from each other, and this one from the first disk of all.
         assert!(plan.bump > seen, "{lives}: {} after {seen}", plan.bump);
@@ -98,30 +108,31 @@ fn half_of_an_even_number_is_lossless() {
 #[test]
 fn lossless_is_not_said_when_the_membership_is_in_doubt() {
     let disks = [disk(1, &[1, 1], 2, 2)];
-    let said = |known: &Known| plan(&disks, known).unwrap().verdict.to_string();
+    let said = |known: &Evidence| plan(&disks, known).unwrap().verdict.to_string();
     let good = known(2);
-    let recorded = |change: fn(&mut Recorded)| {
+    let recorded = |change: fn(&mut RecordedMembership)| {
         let mut known = good.clone();
         change(known.recorded.as_mut().unwrap());
         said(&known)
     };
     assert_eq!(said(&good), "Lossless");
-    assert!(said(&Known { recorded: None, ..good.clone() }).contains("was not recorded"));
-    assert!(said(&Known { refuses_by_hand: false, ..good.clone() }).contains("manual membership changes"));
+    assert!(said(&Evidence { recorded: None, ..good.clone() }).contains("was not recorded"));
+    assert!(said(&Evidence { refuses_by_hand: false, ..good.clone() }).contains("manual membership changes"));
     assert!(recorded(|recorded| recorded.changing = true).contains("change was in progress"));
     assert!(recorded(|recorded| recorded.index = LogIndex(7)).contains("recorded membership (index 7)"));
-    assert!(said(&Known { unsynced: true, ..good.clone() }).contains("--unsafe-no-fsync"));
+    assert!(said(&Evidence { unsynced: true, ..good.clone() }).contains("--unsafe-no-fsync"));
     assert!(
-        said(&Known { outdated_record: true, ..good.clone() }).contains("the recorded membership is stale")
+        said(&Evidence { outdated_record: true, ..good.clone() })
+            .contains("the recorded membership is stale")
     );
     let names = || BTreeSet::from(["db-7".to_owned(), "db-9".to_owned()]);
     assert!(
-        said(&Known { unrecorded: names(), ..good.clone() })
+        said(&Evidence { unrecorded: names(), ..good.clone() })
             .contains("outside the recorded membership: db-7, db-9")
     );
-    assert!(said(&Known { other_volumes: names(), ..good.clone() }).contains("may be old copies"));
+    assert!(said(&Evidence { other_volumes: names(), ..good.clone() }).contains("may be old copies"));
     let refused = BTreeSet::from(["db-1 did not begin anew".to_owned()]);
-    assert!(said(&Known { refused, ..good.clone() }).contains("db-1 did not begin anew"));
+    assert!(said(&Evidence { refused, ..good.clone() }).contains("db-1 did not begin anew"));
     // Recovered by hand meanwhile, and grown again.
     let mut later = disks.clone();
     later[0].position.epoch = "1-a".parse().unwrap();
@@ -167,13 +178,13 @@ fn a_damaged_disk_neither_counts_nor_comes_before_a_whole_one() {
     assert_eq!(plan.source.name, "db-2");
     assert_ne!(plan.verdict, Verdict::Lossless);
     assert_eq!(plan.absent, hex([1, 3, 4]));
-    assert_eq!(plan_of(std::slice::from_ref(&damaged)), Err(Refusal::NoneFit));
+    assert_eq!(plan_of(std::slice::from_ref(&damaged)), Err(PlanError::NoneFit));
     // What can be read of it may reach further than what is whole: that is told as given up.
     let mut further = damaged;
     (further.position.committed, further.position.committed_term) = (3, 1);
     let plan = plan_of(&[further, disk(2, &[1], 1, 4)]).unwrap();
     assert_eq!(plan.source.name, "db-2");
-    assert_eq!(plan.diverging, [Diverging { name: "db-1".into(), from: LogIndex(2), last: id(1, 3) }]);
+    assert_eq!(plan.diverging, [DivergingTail { name: "db-1".into(), from: LogIndex(2), last: id(1, 3) }]);
 }
 
 #[test]
@@ -191,23 +202,23 @@ fn where_nothing_whole_is_left_what_can_be_read_is_the_source_and_the_damage_is_
     // Of several that are damaged, the one that can be read furthest; the others hold nothing else that is known.
     let two = [damaged(1, &[1, 2], 1, 5), damaged(2, &[1, 2, 2], 1, 5), damaged(3, &[], 0, 5)];
     assert_eq!(plan(&two, &known(5)).unwrap().source.name, "db-2");
-    assert_eq!(plan(&two[2..], &known(5)), Err(Refusal::NoneFit));
+    assert_eq!(plan(&two[2..], &known(5)), Err(PlanError::NoneFit));
     // Somebody of whom nothing is known may have a whole one.
-    let silent = Known { unknown: hex([4]), ..known(5) };
-    assert_eq!(plan(&two, &silent), Err(Refusal::WholeMayReturn { unknown: hex([4]) }));
+    let silent = Evidence { unknown: hex([4]), ..known(5) };
+    assert_eq!(plan(&two, &silent), Err(PlanError::WholeMayReturn { unknown: hex([4]) }));
     // The whole one of somebody who was removed is nobody's to begin from.
     let removed = [two[0].clone(), disk(9, &[1], 1, 5)];
-    assert_eq!(plan(&removed, &silent), Err(Refusal::WholeMayReturn { unknown: hex([4]) }));
-    assert!(plan(&two, &Known { treated_as_lost: hex([4]), ..silent.clone() }).is_ok());
-    assert!(plan(&two, &Known { source: Some("db-2".into()), ..silent }).is_ok());
+    assert_eq!(plan(&removed, &silent), Err(PlanError::WholeMayReturn { unknown: hex([4]) }));
+    assert!(plan(&two, &Evidence { treated_as_lost: hex([4]), ..silent.clone() }).is_ok());
+    assert!(plan(&two, &Evidence { source: Some("db-2".into()), ..silent }).is_ok());
     // The cluster had been further at the last recovery: the damage says why this is not.
-    let further = Known { not_below: Some(id(2, 9)), ..known(3) };
+    let further = Evidence { not_below: Some(id(2, 9)), ..known(3) };
     assert!(plan(&two[..1], &further).is_ok());
 }
 
 #[test]
 fn a_damaged_disk_may_be_named_if_it_holds_all_that_whole_ones_know_to_be_committed() {
-    let named = |disks: &[Survivor]| plan(disks, &Known { source: Some("db-1".into()), ..known(4) });
+    let named = |disks: &[Survivor]| plan(disks, &Evidence { source: Some("db-1".into()), ..known(4) });
     let whole = disk(2, &[1, 1], 2, 4);
     let further = named(&[damaged(1, &[1, 1, 1], 3, 4), whole.clone()]).unwrap();
     assert_eq!((further.source.name.as_str(), further.absent), ("db-1", hex([3, 4])));
@@ -223,14 +234,14 @@ fn a_damaged_disk_may_be_named_if_it_holds_all_that_whole_ones_know_to_be_commit
 #[test]
 fn a_majority_that_is_there_or_may_return_is_no_case_for_surgery() {
     let two = [disk(1, &[1], 1, 3), disk(2, &[1], 1, 3)];
-    assert_eq!(plan(&two, &known(3)), Err(Refusal::MajorityIsThere { whole: 2, voters: 3 }));
-    let mut known = Known { unknown: hex([3]), ..known(3) };
+    assert_eq!(plan(&two, &known(3)), Err(PlanError::MajorityIsThere { whole: 2, voters: 3 }));
+    let mut known = Evidence { unknown: hex([3]), ..known(3) };
     let refusal = plan(&two[..1], &known).unwrap_err();
-    assert_eq!(refusal, Refusal::MajorityMayReturn { unknown: hex([3]) });
+    assert_eq!(refusal, PlanError::MajorityMayReturn { unknown: hex([3]) });
     known.treated_as_lost = hex([3]);
     assert!(plan(&two[..1], &known).is_ok());
     // Three of five are known to be gone; the fourth cannot make up a majority with the fifth.
-    let known = Known { unknown: hex([2]), ..self::known(5) };
+    let known = Evidence { unknown: hex([2]), ..self::known(5) };
     assert!(plan(&[disk(1, &[1], 1, 5)], &known).is_ok());
 }
 
@@ -244,14 +255,14 @@ fn disks_of_two_lives_are_not_mixed() {
         refusal.to_string(),
         "db-1 and db-2 belong to different epochs; recover from the volumes of a single epoch"
     );
-    assert_eq!(plan(&[], &known(5)), Err(Refusal::NoSurvivor));
+    assert_eq!(plan(&[], &known(5)), Err(PlanError::NoSurvivor));
 }
 
 /// Whoever is left is of an earlier life, or of one that nobody told of; a majority of them is none of the life
 /// that was lost. The next one is told from all of them.
 #[test]
 fn where_nothing_is_left_of_the_last_life_an_earlier_one_is_begun_anew_and_the_loss_is_said() {
-    let known = Known { epoch: "2-b".parse().unwrap(), not_below: Some(id(9, 9)), ..known(3) };
+    let known = Evidence { epoch: "2-b".parse().unwrap(), not_below: Some(id(9, 9)), ..known(3) };
     for epoch in ["0", "1-a", "2-a"] {
         let mut disks = [disk(1, &[1, 1], 1, 3), disk(2, &[1], 1, 3)];
         disks.iter_mut().for_each(|disk| disk.position.epoch = epoch.parse().unwrap());
@@ -264,7 +275,7 @@ fn where_nothing_is_left_of_the_last_life_an_earlier_one_is_begun_anew_and_the_l
 
 #[test]
 fn a_second_recovery_does_not_go_backwards() {
-    let mut known = Known { not_below: Some(id(2, 3)), ..known(3) };
+    let mut known = Evidence { not_below: Some(id(2, 3)), ..known(3) };
     let refusal = plan(&[disk(1, &[1, 2], 2, 3)], &known).unwrap_err().to_string();
     assert_eq!(
         refusal,
@@ -277,10 +288,10 @@ fn a_second_recovery_does_not_go_backwards() {
 #[test]
 fn a_source_may_be_named_among_those_that_are_fit() {
     let disks = [disk(1, &[1, 1], 1, 5), disk(2, &[1], 1, 5)];
-    let named = |name: &str| plan(&disks, &Known { source: Some(name.into()), ..known(5) });
+    let named = |name: &str| plan(&disks, &Evidence { source: Some(name.into()), ..known(5) });
     let named_2 = named("db-2").unwrap();
     assert_eq!(named_2.source.name, "db-2");
-    assert_eq!(named_2.diverging, [Diverging { name: "db-1".into(), from: LogIndex(2), last: id(1, 2) }]);
+    assert_eq!(named_2.diverging, [DivergingTail { name: "db-1".into(), from: LogIndex(2), last: id(1, 2) }]);
     let why = named_2.verdict.to_string();
     assert!(why.contains("db-1 has a longer log than the chosen source db-2"), "{why}");
     assert!(named("db-3").unwrap_err().to_string().starts_with("db-3 cannot be the source"));
@@ -295,7 +306,7 @@ fn the_greatest_last_entry_alone_would_lose_what_is_known_to_be_committed() {
     assert!(disks[1].position.last() > disks[0].position.last());
     let plan = plan(&disks, &known(5)).unwrap();
     assert_eq!(plan.source.name, "db-4");
-    assert_eq!(plan.diverging, [Diverging { name: "db-5".into(), from: LogIndex(1), last: id(2, 1) }]);
+    assert_eq!(plan.diverging, [DivergingTail { name: "db-5".into(), from: LogIndex(1), last: id(2, 1) }]);
 }
 
 #[test]
@@ -312,7 +323,7 @@ fn where_two_logs_part_is_found_across_terms() {
 
 #[test]
 fn equal_plans_have_equal_names_and_others_do_not() {
-    let name = |disks: &[Survivor], known: &Known| plan(disks, known).unwrap().id;
+    let name = |disks: &[Survivor], known: &Evidence| plan(disks, known).unwrap().id;
     let (one, two) = (disk(1, &[1], 1, 5), disk(2, &[1, 1], 1, 5));
     let first = name(&[one.clone(), two.clone()], &known(5));
     assert_eq!(first, name(&[two.clone(), one.clone()], &known(5)));
@@ -320,8 +331,8 @@ fn equal_plans_have_equal_names_and_others_do_not() {
         name(std::slice::from_ref(&two), &known(5)),
         name(&[one.clone(), disk(2, &[1, 1, 1], 1, 5)], &known(5)),
         name(&[one.clone(), disk(2, &[1, 1], 2, 5)], &known(5)),
-        name(&[one.clone(), two.clone()], &Known { recorded: None, ..known(5) }),
-        name(&[one, two], &Known { source: Some("db-1".into()), ..known(5) }),
+        name(&[one.clone(), two.clone()], &Evidence { recorded: None, ..known(5) }),
+        name(&[one, two], &Evidence { source: Some("db-1".into()), ..known(5) }),
     ];
     let all: BTreeSet<_> = others.iter().chain([&first]).collect();
     assert_eq!(all.len(), 6);
@@ -510,7 +521,7 @@ fn judge(state: &Raft, judged: &mut HashSet<Left>, seen: &mut Seen) {
             .map(|at| disk(at + 1, &state.servers[*at].log, state.servers[*at].committed, voters))
             .collect();
         let plan = match plan(&disks, &known(voters)) {
-            Err(Refusal::MajorityIsThere { .. }) if left.len() >= quorum(voters) => continue,
+            Err(PlanError::MajorityIsThere { .. }) if left.len() >= quorum(voters) => continue,
             plan => plan.expect("there is a source among whole disks of one life"),
         };
         let log_of = |name: &str| {
@@ -558,7 +569,7 @@ fn judge_damaged(state: &Raft, left: &[usize]) {
         });
         let disks: Vec<_> = disks.collect();
         let plan = match plan(&disks, &known(voters)) {
-            Err(Refusal::NoneFit) if left.len() == 1 && length == 0 => continue,
+            Err(PlanError::NoneFit) if left.len() == 1 && length == 0 => continue,
             plan => plan.expect("something can be read"),
         };
         let source = &plan.source.position;

@@ -1,0 +1,39 @@
+//! Checks that the data directory and the WAL directory belong together. Does no I/O.
+
+use crate::directory::identity::{DirectoryOwner, IdentityFile, Stage};
+
+/// Returns why the files must not be used: they are quarantined, incomplete, or belong to different members.
+pub(crate) fn find_mismatch(
+    document: Option<&IdentityFile>,
+    owner: Option<&DirectoryOwner>,
+) -> Option<String> {
+    let Some(document) = document else {
+        return Some(format!(
+            "the WAL belongs to member {}, but identity.json is missing, so the data directory was lost. \
+             Remove the member and add it again with empty directories",
+            owner?.member
+        ));
+    };
+    match (&document.stage, owner) {
+        (Stage::Member { .. }, Some(owner)) if *owner == document.owner() => {
+            document.quarantine_reason().map(str::to_owned)
+        }
+        (Stage::Member { .. }, Some(owner)) => Some(format!(
+            "the data directory belongs to member {}, but the WAL belongs to member {}; check \
+             --data-dir and --wal-dir",
+            document.me, owner.member
+        )),
+        (Stage::Member { .. }, None) => Some(format!(
+            "member {} has started before, but its WAL is missing. If the WAL is in another \
+             directory, set --wal-dir. Otherwise remove the member and add it again with empty \
+             directories",
+            document.me
+        )),
+        (Stage::Restored { .. }, Some(owner)) if *owner != document.owner() => Some(
+            "the data directory was restored from a snapshot, but the WAL is from before the restore; \
+             use an empty --wal-dir"
+                .to_owned(),
+        ),
+        _ => None,
+    }
+}

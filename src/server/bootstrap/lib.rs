@@ -1,0 +1,59 @@
+//! Cluster bootstrap: turns a data directory and flags into a member's [`Identity`].
+//!
+//! `bootstrapper` drives a start. It gets an action from `decide`, finds the initial `members`, and runs one of the
+//! `steps`: create a cluster, join one, or start after a restore, a conversion from etcd or a recovery. Each module
+//! below imports only those above it, and `tests/tidy/imports.rs` checks that.
+//!
+//! These invariants hold through a power cut at any write. The simulator checks each under the name in the table.
+//!
+//! | Check | Invariant | Argument |
+//! |---|---|---|
+//! | `one-cluster` | An epoch has one cluster, as long as one of its data directories is left | `decide/handshake.rs`, `decide/restore.rs` |
+//! | `wiped-voter` | A member that has taken part in an election never does so from another data directory | `decide/handshake.rs` |
+//! | `copy` | A directory that is marked as a copy never runs Raft in its epoch | `bootstrapper.rs` |
+//! | `restore` | An interrupted restore leaves either a complete member or none | `steps/restore/mod.rs` |
+//! | `recovery` | An interrupted recovery finishes with the same result | `steps/recover.rs` |
+//! | `lossless` | A lossless plan keeps every acknowledged write | [`kvorum_core::recovery`] |
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests are not simulated")
+)]
+
+#[doc(hidden)]
+pub mod image_paths;
+mod error;
+mod host;
+mod flags;
+mod directory;
+mod decide;
+mod status;
+mod peers;
+mod members;
+mod steps;
+mod offline;
+mod bootstrapper;
+#[cfg(test)]
+mod tests;
+
+pub use self::bootstrapper::Bootstrapper as Founding;
+pub use self::directory::identity::Identity;
+pub use self::directory::ids;
+pub use self::error::{DiskError, Error};
+pub use self::flags::initial_cluster::InitialCluster;
+pub use self::flags::{BootstrapFlags as FirstStart, ClusterState, Recover, Source, SrvSource};
+pub use self::members::discovery;
+pub use self::offline::directory::{OfflineDirectory as Offline, OfflineError};
+pub use self::status::local_member::ServerHooks as Running;
+pub use self::status::report::MemberStatus as Standing;
+#[doc(hidden)]
+pub use self::{
+    bootstrapper::Bootstrapper,
+    flags::BootstrapFlags,
+    host::{Host, Simulator},
+    offline::directory::OfflineDirectory,
+    offline::stopped::StoppedMember,
+    status::local_member::ServerHooks,
+    status::report::MemberStatus,
+    steps::convert::{Opened, UndoError, open_data_dir, undo_conversion},
+    steps::restore::{RestoreError, RestoreOptions, RestoredMember, restore, restore_on},
+};

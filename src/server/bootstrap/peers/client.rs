@@ -1,0 +1,93 @@
+//! The requests that a member sends to its peers: the handshake, the member list and the state.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http::Method;
+use kvorum_client::MemberState;
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Member;
+use kvorum_core::recovery::Epoch;
+use kvorum_core::types::{ClusterId, MemberId};
+
+use crate::decide::handshake::{Handshake, Reply};
+use crate::directory::identity::InitialMember;
+use crate::peers::wire::{
+    CLUSTER_ID_HEADER, EPOCH_HEADER, HELLO_PATH, MEMBERS_PATH, OWN_STATE_PATH, from_etcd,
+};
+use crate::status::local_member::LocalMember;
+use crate::status::report;
+
+/// The peer may have to sync its disk before it responds.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+const STATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A running cluster, as one of its members reports it.
+pub(crate) struct MemberList {
+    pub cluster: ClusterId,
+    pub epoch: Epoch,
+    pub members: Vec<Member>,
+}
+
+/// Tries each of the peer's URLs until one responds.
+pub(crate) async fn send_handshake(local: &LocalMember, peer: &InitialMember, hello: &Handshake) -> Reply {
+    let mut failure = "no peer URL".to_owned();
+    for url in &peer.peer_urls {
+        match local.host.http.json(url, HELLO_PATH, Some(hello), HANDSHAKE_TIMEOUT).await {
+            Ok(answer) => return Reply::Received(answer),
+            Err(error) => failure = error,
+        }
+    }
+    Reply::Unreachable(failure)
+}
+
+pub(crate) async fn ask_members(local: &LocalMember, url: &HostUrl) -> Result<MemberList, String> {
+    let response = local.host.http.ask(url, Method::GET, MEMBERS_PATH, Bytes::new(), LIST_TIMEOUT).await?;
+    if response.status != 200 {
+        return Err(String::from_utf8_lossy(&response.body).trim().to_owned());
+    }
+    let header = |name: &str| response.headers.get(name).and_then(|value| value.to_str().ok());
+    let cluster = header(CLUSTER_ID_HEADER).and_then(|id| id.parse().ok());
+    // Without the header it is a member of another version, which knows of no recoveries.
+    let epoch: Option<Epoch> = header(EPOCH_HEADER).unwrap_or("0").parse().ok();
+    let members: Option<Vec<Member>> = serde_json::from_slice::<Vec<serde_json::Value>>(&response.body)
+        .ok()
+        .and_then(|list| list.iter().map(from_etcd).collect());
+    match (cluster, epoch, members) {
+        (Some(cluster), Some(epoch), Some(members)) if !members.is_empty() => {
+            Ok(MemberList { cluster, epoch, members })
+        }
+        _ => Err(format!("{MEMBERS_PATH} returned no member list")),
+    }
+}
+
+/// Returns the member's state. If there is no leader, also queries the peers to explain why.
+pub(crate) async fn full_report(local: &LocalMember) -> MemberState {
+    let (Some(standing), Some(members)) = (local.standing(), local.members()) else {
+        return local.own_report();
+    };
+    let mut peers = BTreeMap::new();
+    if !standing.has_leader() && !standing.is_removed {
+        let me = local.directory.document().map(|document| document.me);
+        let others = members.iter().filter(|member| Some(member.id) != me);
+        peers.extend(join_all(others.map(|member| ask_state(local, member))).await);
+    }
+    local.with_levels(report::running(&standing, &members, &peers))
+}
+
+async fn ask_state(local: &LocalMember, member: &Member) -> (MemberId, Result<MemberState, String>) {
+    let mut state = Err("no peer URL".to_owned());
+    for url in member.peer_urls.iter().filter_map(|url| HostUrl::parse(url).ok()) {
+        // A client is waiting for this report, so the timeout covers DNS too.
+        let request = local.host.http.json(&url, OWN_STATE_PATH, None::<&()>, STATE_TIMEOUT);
+        let response = tokio::time::timeout(STATE_TIMEOUT, request).await;
+        state = response.unwrap_or_else(|_| Err(format!("timed out after {STATE_TIMEOUT:?}")));
+        if state.is_ok() {
+            break;
+        }
+    }
+    (member.id, state)
+}
