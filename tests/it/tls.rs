@@ -70,9 +70,12 @@ impl Https {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(&ca.file).unwrap()).unwrap();
         let chain = vec![CertificateDer::from_pem_file(&identity.certificate).unwrap()];
-        let config = ClientConfig::builder_with_protocol_versions(&[version])
-            .with_root_certificates(roots)
-            .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&identity.key).unwrap());
+        let config =
+            ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .with_root_certificates(roots)
+                .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&identity.key).unwrap());
         Https(Arc::new(config.unwrap()).into())
     }
 

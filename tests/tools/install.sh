@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
-#   install.sh etcd         etcd 3.7 and 3.5, and discovery.etcd.io if apt has it
+#   install.sh etcd         etcd 3.7 and 3.5, x509-chains, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, helm and Debian's container packages (needs root)
 #   install.sh all          both of the above, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
@@ -58,7 +58,7 @@ main() {
   rm -rf "$cache"/.[a-z]*
 
   case $wanted in etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
-  case $wanted in etcd | all) install_parts etcd etcd-3.5; install_optional discovery ;; esac
+  case $wanted in etcd | all) install_parts etcd etcd-3.5 x509-chains; install_optional discovery ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons ;; esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;

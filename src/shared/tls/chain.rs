@@ -10,15 +10,14 @@ use std::ops::RangeInclusive;
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::RawPublicKeyEntity;
-use x509_parser::prelude::X509Certificate;
+use x509_parser::oid_registry::OID_X509_EXT_EXTENDED_KEY_USAGE;
+use x509_parser::prelude::{X509Certificate, X509Version};
 
 use crate::support::{self, Problem};
 use crate::trust::Roots;
-use crate::{name_constraints, policies};
+use crate::{der, name_constraints, policies, syntax};
 
-/// The most intermediates in a path.
-const INTERMEDIATES_MAX: usize = 8;
-/// These two bound the work that one handshake can cause.
+/// These two bound the work that one handshake can cause. The first also bounds the length of a path.
 const SIGNATURE_CHECKS_MAX: usize = 100;
 const NAME_COMPARISONS_MAX: usize = 250_000;
 
@@ -82,10 +81,9 @@ impl<'a> Search<'a> {
     /// Succeeds if any continuation of `path` is valid. Otherwise returns the first specific error.
     fn complete(&mut self, path: &[&'a X509Certificate<'a>]) -> Result<(), CertificateError> {
         let child = path[path.len() - 1];
-        let intermediates = if path.len() <= INTERMEDIATES_MAX { self.intermediates } else { &[] };
         let roots = self.roots.iter().map(|root| (root, true));
         let mut error = CertificateError::UnknownIssuer;
-        for (issuer, is_root) in roots.chain(intermediates.iter().map(|issuer| (issuer, false))) {
+        for (issuer, is_root) in roots.chain(self.intermediates.iter().map(|issuer| (issuer, false))) {
             let is_candidate = issuer.subject().as_raw() == child.issuer().as_raw()
                 && (is_root || may_issue(issuer))
                 && path.iter().all(|earlier| earlier.as_raw() != issuer.as_raw());
@@ -152,7 +150,7 @@ fn check_certificate(
     now: i64,
 ) -> Result<(), CertificateError> {
     support::check_key(certificate)?;
-    support::check_extensions(certificate)?;
+    syntax::check(certificate)?;
     let validity = validity(certificate);
     if now < *validity.start() {
         Err(CertificateError::NotValidYet)
@@ -166,7 +164,10 @@ fn check_certificate(
 }
 
 fn allows(certificate: &X509Certificate<'_>, usage: Usage) -> bool {
+    // As in Go, an empty list is no restriction.
+    let listed = der::extension(certificate, &OID_X509_EXT_EXTENDED_KEY_USAGE).and_then(der::sequence);
     match (certificate.extended_key_usage(), usage) {
+        _ if listed.is_some_and(|listed| listed.is_empty()) => true,
         (Ok(Some(listed)), Usage::Server) => listed.value.any || listed.value.server_auth,
         (Ok(Some(listed)), Usage::Client) => listed.value.any || listed.value.client_auth,
         (Ok(None), _) => true,
@@ -174,9 +175,13 @@ fn allows(certificate: &X509Certificate<'_>, usage: Usage) -> bool {
     }
 }
 
+/// Extensions count only in version 3. As in Go, a key usage without any bit is no restriction.
 pub(crate) fn may_issue(certificate: &X509Certificate<'_>) -> bool {
-    certificate.is_ca()
-        && certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+    certificate.version() == X509Version::V3
+        && certificate.is_ca()
+        && (certificate.key_usage()).is_ok_and(|usage| {
+            usage.is_none_or(|usage| usage.value.flags == 0 || usage.value.key_cert_sign())
+        })
 }
 
 /// In Unix seconds.

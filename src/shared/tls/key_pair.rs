@@ -11,7 +11,7 @@ use crate::chain::{self, Usage};
 use crate::reload::{Contents, FromFiles, Reloading};
 use crate::support::{self, KEY_TYPES, Problem};
 use crate::trust::Trust;
-use crate::{Error, name_constraints, parse_private_key};
+use crate::{Error, name_constraints, parse_private_key, syntax};
 
 /// Two PEM files, which may be the same file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,14 +78,14 @@ fn check_chain(certificates: &[X509Certificate<'_>]) -> Result<(), Problem> {
     let issuers = std::iter::successors(Some(leaf), |child| {
         certificates.iter().find(|issuer| !is_root(child) && issuer.subject() == child.issuer())
     });
-    support::check_extensions(leaf)?;
+    syntax::check(leaf)?;
     for certificate in issuers.take(certificates.len()) {
         support::check_key(certificate)?;
         name_constraints::check_syntax(certificate)?;
         // A root is trusted as it is, and many old ones are signed with SHA-1.
         if !is_root(certificate) {
             support::signature_algorithms(certificate)?;
-            support::check_extensions(certificate)?;
+            syntax::check(certificate)?;
         }
     }
     Ok(())

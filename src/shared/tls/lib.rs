@@ -10,9 +10,12 @@ mod chain;
 mod connector;
 mod der;
 mod error;
+#[doc(hidden)]
+pub mod fuzz;
 mod key_pair;
 mod name_constraints;
 mod names;
+mod pem;
 mod policies;
 mod private_key;
 mod protocols;
@@ -21,6 +24,7 @@ mod reload;
 mod self_signed;
 mod stream;
 mod support;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod trust;

@@ -14,11 +14,11 @@ use crate::support::{Problem, label};
 use crate::{der, names};
 
 // The tags of a GeneralName.
-const EMAIL: u32 = 1;
-const DNS: u32 = 2;
+pub(crate) const EMAIL: u32 = 1;
+pub(crate) const DNS: u32 = 2;
 const DIRECTORY: u32 = 4;
-const URI: u32 = 6;
-const IP: u32 = 7;
+pub(crate) const URI: u32 = 6;
+pub(crate) const IP: u32 = 7;
 
 /// A name in a certificate, or the base of a subtree in a constraint.
 #[derive(Clone, Copy)]
@@ -99,13 +99,17 @@ impl<'a> Constraints<'a> {
                 Tag(1) => &mut constraints.excluded,
                 _ => return None,
             };
-            for subtree in der::values(field.data).filter(|subtrees| !subtrees.is_empty())? {
-                // The RFC forbids the fields `minimum` and `maximum`.
-                let [base] = der::values(subtree.data)?.try_into().ok()?;
-                list.push(Name::parse(&base)?);
+            for subtree in der::values(field.data)? {
+                // The RFC forbids the field `maximum`, and any `minimum` but its default of 0.
+                let base = match der::values(subtree.data)?.as_slice() {
+                    [base] => Name::parse(base)?,
+                    [base, minimum] if minimum.tag() == Tag(0) && minimum.data == [0] => Name::parse(base)?,
+                    _ => return None,
+                };
+                list.push(Some(base).filter(|base| base.is_valid_base())?);
             }
         }
-        Some(constraints)
+        (constraints.permitted.len() + constraints.excluded.len() > 0).then_some(constraints)
     }
 
     fn allow(&self, name: Name<'_>) -> bool {
@@ -124,6 +128,14 @@ impl<'a> Name<'a> {
     fn ip(self) -> Option<IpAddr> {
         let v6 = |_| <[u8; 16]>::try_from(self.bytes).map(|octets| Ipv6Addr::from(octets).into());
         <[u8; 4]>::try_from(self.bytes).map(IpAddr::from).or_else(v6).ok().filter(|_| self.kind == IP)
+    }
+
+    fn is_valid_base(self) -> bool {
+        match self.kind {
+            DNS | EMAIL | URI => str::from_utf8(self.bytes).is_ok_and(is_domain_base),
+            IP => is_ip_within(&[0; 4], self.bytes).is_some(),
+            _ => true,
+        }
     }
 
     /// Returns whether the name is in the subtree at `base`, or None if that cannot be decided.
@@ -161,27 +173,39 @@ fn is_host(text: &str) -> bool {
     text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_allowed))
 }
 
-/// `example.com` holds itself and its subdomains, `.example.com` only the subdomains, and an empty base every host.
-fn is_host_within(host: &str, base: &str) -> Option<bool> {
+/// As in Go, a DNS name may have any printable character, as `etcd-*.example.com` and `system:node:a` do.
+fn is_domain(text: &str) -> bool {
+    text.is_empty()
+        || text.split('.').all(|label| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic()))
+}
+
+fn is_domain_base(base: &str) -> bool {
+    is_domain(base.strip_prefix('.').unwrap_or(base))
+}
+
+/// `example.com` holds itself and its subdomains, `.example.com` only the subdomains, and an empty base every name.
+fn is_domain_within(name: &str, base: &str) -> Option<bool> {
     let domain = base.strip_prefix('.').unwrap_or(base);
-    if !is_host(host) || !(base.is_empty() || is_host(domain)) {
-        return None;
-    }
-    let mut parents = host.match_indices('.').map(|(dot, _)| &host[dot + 1..]);
-    Some(
+    let mut parents = name.match_indices('.').map(|(dot, _)| &name[dot + 1..]);
+    (is_domain(name) && is_domain_base(base)).then(|| {
         base.is_empty()
-            || host.eq_ignore_ascii_case(base)
-            || parents.any(|parent| parent.eq_ignore_ascii_case(domain)),
-    )
+            || name.eq_ignore_ascii_case(base)
+            || parents.any(|parent| parent.eq_ignore_ascii_case(domain))
+    })
+}
+
+/// The host of a URI or an email address is held to a stricter form, because parsers differ on where it ends.
+fn is_host_within(host: &str, base: &str) -> Option<bool> {
+    is_domain_within(host, base).filter(|_| is_host(host))
 }
 
 fn is_dns_name_within(name: &str, base: &str) -> Option<bool> {
-    let Some(domain) = name.strip_prefix("*.") else { return is_host_within(name, base) };
-    match base.split_once('.') {
-        // `*.example.com` is partly in `a.example.com`.
-        Some((label, parent)) if !label.is_empty() && parent.eq_ignore_ascii_case(domain) => None,
-        _ => is_host_within(&format!("any.{domain}"), base),
-    }
+    let is_within = is_domain_within(name, base)?;
+    // `*.example.com` is partly in `a.example.com`.
+    let parents = name.split_once('.').zip(base.split_once('.'));
+    let overlaps =
+        name.starts_with('*') && parents.is_some_and(|(name, base)| name.1.eq_ignore_ascii_case(base.1));
+    (is_within || !overlaps).then_some(is_within)
 }
 
 /// A base is one mailbox or a domain. As in Go, a domain includes its subdomains.
@@ -291,7 +315,9 @@ mod tests {
             (DNS, "*.corp.test", "any.corp.test", UNDECIDED),
             (DNS, "corp.test.", "corp.test", UNDECIDED),
             (DNS, "a\0.corp.test", "corp.test", UNDECIDED),
-            (DNS, "a.corp.test", "*.corp.test", UNDECIDED),
+            (DNS, "a.corp.test", "*.corp.test", OUTSIDE),
+            (DNS, "etcd-*.corp.test", "corp.test", INSIDE),
+            (DNS, "system:node:a", "corp.test", OUTSIDE),
             (EMAIL, "ops@corp.test", "corp.test", INSIDE),
             (EMAIL, "ops@a.corp.test", ".corp.test", INSIDE),
             (EMAIL, "ops@CORP.test", "ops@corp.test", INSIDE),

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use x509_parser::asn1_rs::{BmpString, Tag};
-use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate};
+use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate, X509Version};
 
 /// A certificate's common name and subject alternative names (SANs).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,8 @@ impl CertificateNames {
         let common_name =
             certificate.subject().iter_common_name().last().and_then(decode).unwrap_or_default();
         let mut names = CertificateNames { common_name, ..CertificateNames::default() };
-        let extension = certificate.subject_alternative_name().ok().flatten();
+        let has_extensions = certificate.version() == X509Version::V3;
+        let extension = certificate.subject_alternative_name().ok().flatten().filter(|_| has_extensions);
         for name in extension.iter().flat_map(|extension| &extension.value.general_names) {
             match *name {
                 GeneralName::DNSName(name) => names.dns_names.push(name.to_owned()),

@@ -1,12 +1,12 @@
 //! Certificate policies (RFC 5280, section 6.1).
 //!
-//! Like etcd, Kvorum accepts any policy. Policies, their mappings and `inhibitAnyPolicy` therefore matter only if a
-//! certificate sets `requireExplicitPolicy`. Such a path is accepted if one policy runs through all of it, and is
-//! rejected if it maps policies. That is stricter than the RFC's policy tree, and never more lenient.
+//! Like etcd, Kvorum accepts any policy. A path therefore fails only if a certificate sets `requireExplicitPolicy`, and
+//! no policy runs through all of it. That depends only on the deepest level of the RFC's policy tree, so this module
+//! keeps one set: the policies that the next certificate may assert. Its work is linear in the size of the path.
 
 use std::collections::HashSet;
 
-use x509_parser::asn1_rs::{Any, Oid, Tag, oid};
+use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::oid_registry::{
     OID_X509_EXT_INHIBIT_ANY_POLICY, OID_X509_EXT_POLICY_CONSTRAINTS, OID_X509_EXT_POLICY_MAPPINGS,
 };
@@ -15,50 +15,146 @@ use x509_parser::prelude::{ParsedExtension, X509Certificate};
 use crate::der;
 use crate::support::Problem;
 
-const ANY_POLICY: Oid<'static> = oid!(2.5.29.32.0);
+/// An object identifier in its encoded form.
+type Policy<'a> = &'a [u8];
+
+const ANY_POLICY: Policy<'static> = b"\x55\x1d\x20\x00";
+
+/// The number of certificates that may follow before each restriction takes effect.
+#[derive(Clone, Copy)]
+struct Limits {
+    explicit_policy: usize,
+    mapping: usize,
+    any_policy: usize,
+}
+
+/// The policy extensions of one certificate.
+struct Rules<'a> {
+    asserted: HashSet<Policy<'a>>,
+    /// Pairs of the issuer's policy and the subject's.
+    mappings: Vec<(Policy<'a>, Policy<'a>)>,
+    limits: Limits,
+}
 
 /// Checks a path from the leaf up to the root, which it does not include.
 pub(crate) fn check(path: &[&X509Certificate<'_>]) -> Result<(), Problem> {
-    let mut certificates = path.iter().enumerate();
-    let Some((_, requirer)) = certificates.find(|(below, certificate)| requires_policy(certificate, *below))
-    else {
-        return Ok(());
-    };
-    let has = |oid| path.iter().flat_map(|each| each.iter_extensions()).any(|found| found.oid == oid);
-    if has(OID_X509_EXT_POLICY_MAPPINGS) {
-        let problem = "requires an explicit policy, which Kvorum cannot check in a chain with policyMappings; use \
-                       a chain without them";
-        return Err(Problem::new(requirer, problem));
+    let (mut expected, mut limits, mut requirer) = (HashSet::from([ANY_POLICY]), Limits::NONE, path[0]);
+    let mut all_have_policies = true;
+    for (index, certificate) in path.iter().enumerate().rev() {
+        let rules = Rules::of(certificate)?;
+        // A CA's new key does not count as a further level.
+        let is_rollover = index > 0 && certificate.subject().as_raw() == certificate.issuer().as_raw();
+        all_have_policies &= !rules.asserted.is_empty();
+        expected = rules.select(expected, limits.any_policy > 0 || is_rollover);
+        if index > 0 && all_have_policies {
+            let problem = "maps anyPolicy, which is not allowed; reissue it";
+            expected =
+                rules.map(expected, limits.mapping > 0).ok_or_else(|| Problem::new(certificate, problem))?;
+        }
+        let left = limits.after(usize::from(!is_rollover));
+        if rules.limits.explicit_policy < left.explicit_policy {
+            requirer = certificate;
+        }
+        limits = left.min(rules.limits);
     }
-    let allows_any = !has(OID_X509_EXT_INHIBIT_ANY_POLICY);
-    let lists: Vec<_> = path.iter().map(|certificate| policies(certificate)).collect();
-    let mut restricting = lists.iter().filter(|list| !(allows_any && list.contains(&&ANY_POLICY)));
-    let is_satisfied = restricting.next().is_none_or(|first| {
-        let others: Vec<_> = restricting.collect();
-        first.iter().any(|policy| **policy != ANY_POLICY && others.iter().all(|list| list.contains(policy)))
-    });
     let problem = "requires an explicit policy; list the same one in every certificate of the chain";
-    is_satisfied.then_some(()).ok_or_else(|| Problem::new(requirer, problem))
+    if limits.explicit_policy == 0 && expected.is_empty() {
+        Err(Problem::new(requirer, problem))
+    } else {
+        Ok(())
+    }
 }
 
-/// Returns whether `requireExplicitPolicy` takes effect with `below` certificates under this one. A malformed
-/// extension counts as a requirement.
-fn requires_policy(certificate: &X509Certificate<'_>, below: usize) -> bool {
-    let requires = |field: &Any<'_>| match (field.tag(), field.data) {
-        (Tag(0), [skipped @ 0..0x80]) => usize::from(*skipped) <= below,
-        // inhibitPolicyMapping.
-        (Tag(1), _) => false,
-        _ => true,
-    };
-    (certificate.iter_extensions())
-        .filter(|extension| extension.oid == OID_X509_EXT_POLICY_CONSTRAINTS)
-        .any(|extension| der::sequence(extension.value).is_none_or(|fields| fields.iter().any(requires)))
+/// Checks that the certificate's policy constraints and mappings can be read.
+pub(crate) fn check_syntax(certificate: &X509Certificate<'_>) -> Result<(), Problem> {
+    Rules::of(certificate).map(drop)
 }
 
-fn policies<'a>(certificate: &'a X509Certificate<'a>) -> HashSet<&'a Oid<'a>> {
-    let lists = certificate.iter_extensions().filter_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::CertificatePolicies(list) => Some(list),
-        _ => None,
-    });
-    lists.flatten().map(|policy| &policy.policy_id).collect()
+impl Limits {
+    const NONE: Limits = Limits { explicit_policy: usize::MAX, mapping: usize::MAX, any_policy: usize::MAX };
+
+    fn after(self, certificates: usize) -> Limits {
+        Limits {
+            explicit_policy: self.explicit_policy.saturating_sub(certificates),
+            mapping: self.mapping.saturating_sub(certificates),
+            any_policy: self.any_policy.saturating_sub(certificates),
+        }
+    }
+
+    fn min(self, other: Limits) -> Limits {
+        Limits {
+            explicit_policy: self.explicit_policy.min(other.explicit_policy),
+            mapping: self.mapping.min(other.mapping),
+            any_policy: self.any_policy.min(other.any_policy),
+        }
+    }
+}
+
+impl<'a> Rules<'a> {
+    fn of(certificate: &'a X509Certificate<'a>) -> Result<Rules<'a>, Problem> {
+        let problem = "has malformed policy constraints or mappings; reissue it";
+        Rules::parse(certificate).ok_or_else(|| Problem::new(certificate, problem))
+    }
+
+    fn parse(certificate: &'a X509Certificate<'a>) -> Option<Rules<'a>> {
+        let fields = |oid| der::extension(certificate, &oid).map_or(Some(Vec::new()), der::sequence);
+        let mut limits = Limits::NONE;
+        for field in fields(OID_X509_EXT_POLICY_CONSTRAINTS)? {
+            match field.tag() {
+                Tag(0) => limits.explicit_policy = limits.explicit_policy.min(count(&field)?),
+                Tag(1) => limits.mapping = limits.mapping.min(count(&field)?),
+                _ => return None,
+            }
+        }
+        if let Some(value) = der::extension(certificate, &OID_X509_EXT_INHIBIT_ANY_POLICY) {
+            limits.any_policy =
+                count(der::values(value)?.first().filter(|field| field.tag() == Tag::Integer)?)?;
+        }
+        let pair = |mapping: Any<'a>| match der::values(mapping.data)?.as_slice() {
+            [from, to] if (from.tag(), to.tag()) == (Tag::Oid, Tag::Oid) => Some((from.data, to.data)),
+            _ => None,
+        };
+        let mappings = fields(OID_X509_EXT_POLICY_MAPPINGS)?.into_iter().map(pair).collect::<Option<_>>()?;
+        let lists =
+            certificate.iter_extensions().filter_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::CertificatePolicies(list) => Some(list),
+                _ => None,
+            });
+        Some(Rules {
+            asserted: lists.flatten().map(|policy| policy.policy_id.as_bytes()).collect(),
+            mappings,
+            limits,
+        })
+    }
+
+    /// Returns the policies that are valid for this certificate (RFC 5280, 6.1.3 d).
+    fn select(&self, expected: HashSet<Policy<'a>>, allows_any: bool) -> HashSet<Policy<'a>> {
+        let is_open = expected.contains(ANY_POLICY);
+        let named = self.asserted.iter().copied().filter(|policy| *policy != ANY_POLICY);
+        let mut valid: HashSet<_> = named.filter(|policy| is_open || expected.contains(policy)).collect();
+        if allows_any && self.asserted.contains(ANY_POLICY) {
+            valid.extend(expected);
+        }
+        valid
+    }
+
+    /// Replaces each mapped policy, or drops it if mapping is inhibited (6.1.4 b). Returns `None` for an invalid mapping.
+    fn map(&self, mut valid: HashSet<Policy<'a>>, allows_mapping: bool) -> Option<HashSet<Policy<'a>>> {
+        let applied = self.mappings.iter().filter(|_| allows_mapping);
+        if applied.clone().any(|(from, to)| *from == ANY_POLICY || *to == ANY_POLICY) {
+            return None;
+        }
+        let mapped: Vec<_> = applied.filter(|(from, _)| valid.contains(from)).map(|(_, to)| *to).collect();
+        for (from, _) in &self.mappings {
+            valid.remove(from);
+        }
+        valid.extend(mapped);
+        Some(valid)
+    }
+}
+
+/// Reads an INTEGER that is not negative.
+fn count(field: &Any<'_>) -> Option<usize> {
+    let append = |count: usize, byte: &u8| count.saturating_mul(256).saturating_add(usize::from(*byte));
+    (*field.data.first()? < 0x80).then(|| field.data.iter().fold(0, append))
 }

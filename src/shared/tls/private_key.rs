@@ -2,8 +2,7 @@
 //!
 //! As in etcd, the contents of a block decide its form, because tools label keys in many ways.
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::PrivateKeyDer;
 
 use crate::der;
 
@@ -11,7 +10,10 @@ use crate::der;
 /// is the file.
 pub fn parse_private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
     let text = String::from_utf8_lossy(pem);
-    text.split("-----BEGIN ").skip(1).find_map(parse_block).ok_or_else(|| {
+    // Explicit curve parameters begin like a PKCS #8 key.
+    let mut blocks = crate::pem::blocks(&text).filter(|(label, _)| !label.ends_with("PARAMETERS"));
+    let key = blocks.find_map(|(_, der)| PrivateKeyDer::try_from(strip_ed25519(&der).unwrap_or(der)).ok());
+    key.ok_or_else(|| {
         if text.contains("ENCRYPTED") {
             "contains an encrypted private key; decrypt it with `openssl pkey`"
         } else if text.contains("PRIVATE KEY") {
@@ -20,22 +22,6 @@ pub fn parse_private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, &'static 
             "contains no PEM private key"
         }
     })
-}
-
-/// `block` starts with its label.
-fn parse_block(block: &str) -> Option<PrivateKeyDer<'static>> {
-    let (label, rest) = block.split_once("-----")?;
-    let (body, _) = rest.split_once("-----END ")?;
-    // Explicit curve parameters begin like a PKCS #8 key.
-    if label.ends_with("PARAMETERS") {
-        return None;
-    }
-    // rustls decodes keys in constant time, but only under a label that it knows and without headers.
-    let base64: String = body.lines().filter(|line| !line.contains(':')).collect();
-    let relabeled = format!("-----BEGIN PRIVATE KEY-----\n{base64}\n-----END PRIVATE KEY-----\n");
-    let der = PrivatePkcs8KeyDer::from_pem_slice(relabeled.as_bytes()).ok()?;
-    let der = der.secret_pkcs8_der();
-    PrivateKeyDer::try_from(strip_ed25519(der).unwrap_or_else(|| der.to_vec())).ok()
 }
 
 /// Returns an Ed25519 key without its optional fields. Older releases of ring wrote the public key with a wrong tag,

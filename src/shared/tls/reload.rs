@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::Error;
+use crate::{Error, chain, pem};
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -79,12 +79,30 @@ impl Contents {
 
     /// Returns at least one certificate.
     pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
-        match CertificateDer::pem_slice_iter(&self.bytes).collect::<Result<Vec<_>, _>>() {
-            Ok(all) if all.is_empty() => Err(self.error("contains no PEM certificate")),
-            Ok(all) => Ok(all),
-            // The parser's error may quote a line, and the file may also hold the key.
-            Err(_) => Err(self.error("contains a truncated or malformed PEM block")),
+        let all = self.labeled_certificates()?;
+        if all.is_empty() { Err(self.error("contains no PEM certificate")) } else { Ok(all) }
+    }
+
+    /// Like [`Contents::certificates`], but also takes other labels, such as `TRUSTED CERTIFICATE`. As in etcd, that does
+    /// not include a block with OpenSSL's trust settings, which may forbid the use of its certificate.
+    pub(crate) fn ca_certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
+        let (mut all, text) = (self.labeled_certificates()?, String::from_utf8_lossy(&self.bytes));
+        let others =
+            pem::blocks(&text).filter(|(label, der)| *label != "CERTIFICATE" && chain::parse(der).is_ok());
+        all.extend(others.map(|(_, der)| der.into()));
+        match all.is_empty() {
+            true if text.contains("TRUSTED CERTIFICATE") => Err(self.error(
+                "contains a TRUSTED CERTIFICATE that is malformed or has trust settings; convert it with `openssl x509`",
+            )),
+            true => self.certificates(),
+            false => Ok(all),
         }
+    }
+
+    fn labeled_certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
+        let all: Result<_, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
+        // The parser's error may quote a line, and the file may also hold the key.
+        all.map_err(|_| self.error("contains a truncated or malformed PEM block"))
     }
 }
 

@@ -1,18 +1,18 @@
-//! The keys, signatures and extensions that Kvorum accepts in a certificate.
+//! The keys and signatures that Kvorum accepts in a certificate.
 //!
 //! The same checks run on a file when it is loaded, and on the other side's certificates in a handshake.
 
-use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{SignatureVerificationAlgorithm, alg_id};
 use rustls::{CertificateError, OtherError};
-use x509_parser::asn1_rs::Oid;
+use x509_parser::asn1_rs::{Class, Oid, Tag};
 use x509_parser::num_bigint::BigUint;
 use x509_parser::objects::{oid_registry, oid2sn};
-use x509_parser::prelude::{ParsedExtension, X509Certificate};
+use x509_parser::oid_registry::OID_SIG_ED25519;
+use x509_parser::prelude::X509Certificate;
 use x509_parser::public_key::PublicKey;
 
 use crate::{CertificateNames, der};
@@ -55,7 +55,7 @@ pub(crate) fn label(certificate: &X509Certificate<'_>) -> String {
     format!("CN={:.64}", CertificateNames::of(certificate).common_name.escape_debug().to_string())
 }
 
-fn name_of(oid: &Oid<'_>) -> String {
+pub(crate) fn name_of(oid: &Oid<'_>) -> String {
     oid2sn(oid, oid_registry()).map_or_else(|_| format!("{:.64}", oid.to_id_string()), str::to_owned)
 }
 
@@ -88,8 +88,17 @@ pub(crate) fn signature_algorithms(
         return Err(Problem::new(certificate, "has a malformed signature; reissue it"));
     }
     let id = der::sequence(certificate.as_raw()).and_then(|fields| Some(fields.get(1)?.data));
-    let mut algorithms = ALGORITHMS.all.to_vec();
-    algorithms.retain(|algorithm| Some(algorithm.signature_alg_id().as_ref()) == id);
+    let select = |matches: &dyn Fn(&[u8]) -> bool| -> Vec<_> {
+        ALGORITHMS.all.iter().copied().filter(|known| matches(known.signature_alg_id().as_ref())).collect()
+    };
+    let mut algorithms = select(&|known| Some(known) == id);
+    // Tools disagree on whether to write absent parameters as NULL. Only Ed25519 forbids that in Go.
+    if algorithms.is_empty()
+        && declared.algorithm != OID_SIG_ED25519
+        && let Some(id) = id.and_then(|id| without_nulls(id, 0))
+    {
+        algorithms = select(&|known| without_nulls(known, 0).as_ref() == Some(&id));
+    }
     // An RSA signature is as long as the issuer's key.
     let bits = 8 * signature.data.len() as u64;
     let problem = match algorithms.first() {
@@ -106,31 +115,22 @@ pub(crate) fn signature_algorithms(
     Err(Problem::new(certificate, problem))
 }
 
-/// Checks that no extension is repeated, and that path validation knows every critical one.
-pub(crate) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), Problem> {
-    let mut seen = HashSet::new();
-    for extension in certificate.iter_extensions() {
-        let is_known = matches!(
-            extension.parsed_extension(),
-            ParsedExtension::BasicConstraints(_)
-                | ParsedExtension::CertificatePolicies(_)
-                | ParsedExtension::CRLDistributionPoints(_)
-                | ParsedExtension::ExtendedKeyUsage(_)
-                | ParsedExtension::InhibitAnyPolicy(_)
-                | ParsedExtension::KeyUsage(_)
-                | ParsedExtension::NameConstraints(_)
-                | ParsedExtension::PolicyConstraints(_)
-                | ParsedExtension::PolicyMappings(_)
-                | ParsedExtension::SubjectAlternativeName(_)
-        );
-        let problem = if !seen.insert(extension.oid.as_bytes()) {
-            "repeats the extension"
-        } else if extension.critical && !is_known {
-            "has the unsupported or malformed critical extension"
-        } else {
-            continue;
-        };
-        return Err(Problem::new(certificate, format!("{problem} {}; reissue it", name_of(&extension.oid))));
+/// A value of an algorithm identifier: its depth, its tag, and its contents unless it is constructed.
+type Token<'a> = (usize, Class, Tag, &'a [u8]);
+
+/// Flattens the fields of an algorithm identifier, and drops those that are NULL.
+fn without_nulls(fields: &[u8], depth: usize) -> Option<Vec<Token<'_>>> {
+    // The hash of RSA-PSS's mask function is this deep.
+    const DEPTH_MAX: usize = 4;
+    let mut tokens = Vec::new();
+    for field in der::values(fields).filter(|_| depth <= DEPTH_MAX)? {
+        let (class, tag) = (field.class(), field.tag());
+        if field.header.is_constructed() {
+            tokens.push((depth, class, tag, &[][..]));
+            tokens.extend(without_nulls(field.data, depth + 1)?);
+        } else if (class, tag) != (Class::Universal, Tag::Null) || !field.data.is_empty() {
+            tokens.push((depth, class, tag, field.data));
+        }
     }
-    Ok(())
+    Some(tokens)
 }

@@ -1,5 +1,7 @@
 //! Handshakes between an acceptor and a connector.
 
+mod compare;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -233,6 +235,7 @@ fn a_required_policy_must_run_through_the_whole_path() {
         (&[ONE, REQUIRE], ONE, true),
         (&[ANY, REQUIRE], TWO, true),
         (&[ONE, REQUIRE], ANY, true),
+        (&[ONE, REQUIRE, MAP_ONE_TO_TWO], TWO, true),
         (&[ONE, REQUIRE], TWO, false),
         (&[ONE, REQUIRE], KEEP, false),
         (&[REQUIRE], ONE, false),
@@ -333,6 +336,25 @@ async fn a_self_signed_certificate_is_accepted_only_if_it_is_in_the_ca_file() {
 }
 
 #[tokio::test]
+async fn a_ca_file_may_have_any_label_but_no_trust_settings() {
+    let fixture = Fixture::new();
+    for label in ["TRUSTED CERTIFICATE", "X509 CERTIFICATE"] {
+        let other = issue("other", None, &[CA]).pem();
+        fs::write(fixture.path("client-ca"), other + &fixture.ca.pem().replace("CERTIFICATE", label))
+            .unwrap();
+        fixture.expect("client reached server").await;
+    }
+    // OpenSSL appends the settings to the certificate. These reject it for clients.
+    let with_settings =
+        [fixture.ca.der(), &b"\x30\x0c\xa0\x0a\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x02"[..]].concat();
+    let body = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, with_settings);
+    let bytes =
+        format!("-----BEGIN TRUSTED CERTIFICATE-----\n{body}\n-----END TRUSTED CERTIFICATE-----\n").into();
+    let error = trust::Roots::parse([&reload::Contents { path: "ca".into(), bytes }]).unwrap_err();
+    assert!(error.0.contains("has trust settings"), "{error}");
+}
+
+#[tokio::test]
 async fn openssl_v1_certificates_keys_and_crls_work_with_both_versions() {
     for version in ["TLS1.2", "TLS1.3"] {
         let mut fixture = Fixture::new();
@@ -358,7 +380,9 @@ async fn a_certificate_without_its_key_is_rejected() {
             let chain = vec![CertificateDer::from_pem_file(fixture.path("client")).unwrap()];
             let pair =
                 CertifiedKey::new(chain, rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap());
-            let config = rustls::ClientConfig::builder_with_protocol_versions(&[version])
+            let config = rustls::ClientConfig::builder_with_provider(Protocols::default().provider())
+                .with_protocol_versions(&[version])
+                .unwrap()
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(verifier::SkipVerification))
                 .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));

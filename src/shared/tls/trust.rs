@@ -83,11 +83,11 @@ pub(crate) struct Root {
 }
 
 impl Root {
-    fn parse(der: &CertificateDer<'static>) -> Result<Root, String> {
+    pub(crate) fn parse(der: &CertificateDer<'static>) -> Result<Root, String> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).map_err(|error| error.to_string())?;
         Ok(Root {
             der: der.clone(),
-            is_ca: chain::may_issue(&parsed) || parsed.version() == X509Version::V1,
+            is_ca: chain::may_issue(&parsed) || matches!(parsed.version(), X509Version::V1 | X509Version::V2),
             validity: chain::validity(&parsed),
             subject: parsed.subject().as_raw().to_vec().into(),
             problem: support::check_key(&parsed).and_then(|()| name_constraints::check_syntax(&parsed)).err(),
@@ -117,7 +117,7 @@ impl Roots {
 
 impl FromFiles<1> for Roots {
     fn parse([file]: [&Contents; 1]) -> Result<Roots, Error> {
-        let certificates: Result<Vec<_>, _> = file.certificates()?.iter().map(Root::parse).collect();
+        let certificates: Result<Vec<_>, _> = file.ca_certificates()?.iter().map(Root::parse).collect();
         let certificates = certificates
             .map_err(|error| file.error(format!("contains an invalid CA certificate: {error}")))?;
         // A bundle may keep a retired CA beside those in use.

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use kvorum_storage::fs::Fs;
 use kvorum_storage::fs_forgetful::Forgetful;
+pub use kvorum_tls::fuzz as certificates;
 
 /// Defines the libFuzzer entry point that passes each input to these modules.
 #[macro_export]
