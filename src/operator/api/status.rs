@@ -337,6 +337,30 @@ pub struct MemberStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub claim: Option<String>,
+
+    /// True if the member was added as a voter but has not received its data. It raises the quorum size, but
+    /// may be unable to vote. Absent otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vote_pending: bool,
+
+    /// True while another program has filled the member's volume. The member returns by itself when there is
+    /// free space. Absent otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stepped_aside: bool,
+
+    /// Damage that the member has found in its files and is repairing from its peers. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub damage: Option<String>,
+
+    /// Number of repairs since the member's last start. Absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repairs: Option<i64>,
+
+    /// Damage that the last of those repairs removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub last_repaired: Option<String>,
 }
 
 /// Raft role of a member.

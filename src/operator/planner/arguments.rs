@@ -93,17 +93,23 @@ fn advertises_https(launch: &Launch) -> bool {
 
 /// Returns a member's environment. As with flags, a setting in `spec.pod` overrides the operator's.
 ///
-/// `spec.featureLevel` is passed as a variable because an image's release is unknown until it runs.
-/// Kvorum 0.1 ignores the variable, but would exit on the flag.
+/// These settings are variables because an image's release is unknown until it runs. An older release ignores an
+/// unknown variable, but would exit on the flag.
 #[doc(hidden)]
 pub fn environment(spec: &KvorumClusterSpec) -> Vec<EnvVar> {
-    let level = spec.feature_level.filter(|_| !names(spec, &["kvorum-max-feature-level"]));
-    let limit = level.map(|level| EnvVar {
-        name: "KVORUM_MAX_FEATURE_LEVEL".to_owned(),
-        value: Some(level.to_string()),
+    // The user's SRV records register the initial members under hosts that the operator does not know.
+    let has_own_urls = spec.bootstrap.srv.as_ref().is_none_or(|srv| srv.domain.is_none());
+    let settings = [
+        ("kvorum-max-feature-level", spec.feature_level.map(|level| level.to_string())),
+        ("kvorum-strict-peer-urls", has_own_urls.then(|| "true".to_owned())),
+    ];
+    let unset = settings.into_iter().filter(|(flag, value)| value.is_some() && !names(spec, &[flag]));
+    let variables = unset.map(|(flag, value)| EnvVar {
+        name: flag.to_uppercase().replace('-', "_"),
+        value,
         value_from: None,
     });
-    limit.into_iter().chain(spec.pod.env.iter().cloned()).collect()
+    variables.chain(spec.pod.env.iter().cloned()).collect()
 }
 
 /// The user's own arguments or variables name one of these flags, however they set it.

@@ -218,6 +218,12 @@ pub enum WaitingOn {
     DiskLeaving { member: MemberName },
     /// A person has to do something.
     Person { what: String },
+    /// A damaged member is repairing its files.
+    #[doc(hidden)]
+    Repair { member: MemberName },
+    /// A member has stepped aside because its volume is full.
+    #[doc(hidden)]
+    FreeSpace { member: MemberName },
 }
 
 impl fmt::Display for Reason {
@@ -370,6 +376,8 @@ impl WaitingOn {
             Self::Stopping { .. } => "wait for members to stop",
             Self::LedAway { .. } => "wait for Service endpoints",
             Self::CatchUp { .. } => "wait for the learner",
+            Self::Repair { .. } => "wait for a repair",
+            Self::FreeSpace { .. } => "wait for free space",
             Self::Health { .. } | Self::Return { .. } | Self::Successor { .. } | Self::Answers => {
                 "wait for healthy members"
             }
@@ -395,6 +403,8 @@ impl fmt::Display for WaitingOn {
                 write!(f, "{} to be removed from the Service endpoints", listing(members))
             }
             Self::CatchUp { member } => write!(f, "{member} to catch up"),
+            Self::Repair { member } => write!(f, "{member} to repair its files"),
+            Self::FreeSpace { member } => write!(f, "free space on the volume of {member}"),
             Self::Health { members, healthy, needed } => {
                 write!(
                     f,

@@ -100,12 +100,18 @@ fn choose_leader<'a>(
     leader: &str,
     name: Option<&str>,
 ) -> Result<&'a MemberStatus> {
-    let is_eligible =
-        |member: &&MemberStatus| member.role == MemberRole::Voter && member.state == MemberState::InStep;
+    let is_eligible = |member: &&MemberStatus| {
+        member.role == MemberRole::Voter
+            && member.state == MemberState::InStep
+            && !member.stepped_aside
+            && member.damage.is_none()
+    };
     let mut followers = status.members.iter().filter(|member| member.name != leader);
     let Some(name) = name else { return followers.find(is_eligible).context("no follower is in sync") };
     let member = Some(find(status, name)?).filter(is_eligible);
-    member.with_context(|| format!("{name} is not a voter in sync with the leader; choose another member"))
+    member.with_context(|| {
+        format!("{name} is not a voter in sync with a healthy volume; choose another member")
+    })
 }
 
 async fn connect(
@@ -143,6 +149,15 @@ mod tests {
                 .to_string()
                 .ends_with("db-0, db-1, db-2")
         );
+    }
+
+    #[test]
+    fn a_member_with_a_faulty_volume_does_not_become_leader() {
+        let mut status = status_of(&fixture::cluster());
+        (status.members[1].damage, status.members[2].stepped_aside) = (Some("segment 7".into()), true);
+        for name in [None, Some("db-1"), Some("db-2")] {
+            assert!(choose_leader(&status, "db-0", name).is_err(), "{name:?}");
+        }
     }
 
     #[test]

@@ -104,6 +104,23 @@ pub enum DiskFault {
     Lost,
     /// The data failed a checksum or a comparison.
     Corrupt,
+    /// The data directory is a copy, and the member has seen its original running. The data itself is intact.
+    Copied,
+}
+
+/// What a running member reports about the faults of its volume that it handles itself.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeHealth {
+    /// The damage that waits for its repair.
+    pub damage: Option<String>,
+    /// How long it has been damaged without repairing anything.
+    pub stalled_for: Duration,
+    /// The number of repairs since it started.
+    pub repairs: u64,
+    pub last_repaired: String,
+    /// Another program has filled the volume.
+    pub stepped_aside: bool,
 }
 
 /// The cluster's member list.
@@ -128,6 +145,11 @@ impl Listed {
     /// Returns whether the member has ever started.
     pub fn started(&self) -> bool {
         !self.name.is_empty()
+    }
+
+    /// Returns whether it counts towards the quorum size, although it has not received its data.
+    pub(crate) fn is_vote_pending(&self) -> bool {
+        !self.learner && !self.started()
     }
 
     /// Returns its name, or its ID if it has no name yet.

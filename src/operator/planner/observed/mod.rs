@@ -33,6 +33,8 @@ pub use self::backups::{BackupSource, Backups, RestorePoint};
 use self::connection::ConnectionView;
 pub use self::discovery::{Registry, Service, TokenState};
 use self::import::ImportView;
+#[doc(hidden)]
+pub use self::member::VolumeHealth;
 pub use self::member::{
     Agreement, Answer, Compared, DiskFault, Guard, Links, Listed, Measured, MemberList, Stand, Told, Unborn,
 };
@@ -102,6 +104,9 @@ pub struct Observed {
     pub releases: BTreeMap<MemberName, Release>,
     /// The recovery-related settings of each member that reported them.
     pub guards: BTreeMap<MemberId, Guard>,
+    /// The volume health of each running member that reported it. Such a member may be silent over gRPC.
+    #[doc(hidden)]
+    pub volume_health: BTreeMap<MemberName, VolumeHealth>,
     /// The result of the leader's last corruption check, if it has run one.
     pub compared: Option<Compared>,
 
@@ -180,6 +185,7 @@ impl Observed {
             measured: Default::default(),
             releases: Default::default(),
             guards: Default::default(),
+            volume_health: Default::default(),
             import: Default::default(),
             compared: Default::default(),
             tls: Default::default(),
@@ -296,6 +302,14 @@ impl Observed {
             None => mark.owner == self.cluster.uid,
         };
         belongs && !mark.retired && mark.epoch == self.epoch()
+    }
+
+    /// Returns the member's explanation if it has found that its volume is a copy.
+    pub(crate) fn copied_volume(&self, member: &MemberName) -> Option<&str> {
+        match self.answers.get(member)? {
+            Answer::Unfit { fault: DiskFault::Copied, detail, .. } => Some(detail),
+            _ => None,
+        }
     }
 
     /// Returns whether the volume belongs to this cluster, but to an epoch before its last recovery.

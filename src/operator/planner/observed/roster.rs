@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_core::types::MemberId;
 
 use crate::names::MemberName;
-use crate::observed::{Disk, Listed, Observed, Process, ProcessState, Told};
+use crate::observed::{Disk, Listed, Observed, Process, ProcessState, Told, VolumeHealth};
 use crate::settings::Settings;
 
 /// A member is in sync if it lacks at most this many entries. A busy cluster writes that many between the queries of
@@ -34,6 +34,7 @@ pub(crate) struct Seat<'a> {
     pub(crate) disk: Option<&'a Disk>,
     /// Its status, if that is recent and has the listed member ID.
     pub(crate) told: Option<&'a Told>,
+    pub(crate) volume_health: Option<&'a VolumeHealth>,
 }
 
 impl<'a> Roster<'a> {
@@ -58,7 +59,10 @@ impl<'a> Roster<'a> {
 
     /// Returns the unmanaged members with their peer URLs.
     pub(crate) fn foreign_names(&self) -> Vec<String> {
-        let named = |listed: &&Listed| format!("{} ({})", listed.called(), listed.peer_urls.join(", "));
+        let named = |listed: &&Listed| {
+            let pending = if listed.is_vote_pending() { ", no vote yet" } else { "" };
+            format!("{} ({}{pending})", listed.called(), listed.peer_urls.join(", "))
+        };
         self.foreign.iter().map(named).collect()
     }
 
@@ -69,8 +73,13 @@ impl<'a> Roster<'a> {
     /// Counts the unmanaged voters, and those of them that are known to serve.
     pub(crate) fn foreign_votes(&self) -> (usize, usize) {
         let leads = |id| self.observed.told().any(|(_, told)| told.leader == Some(id));
-        let serves = |listed: &&Listed| self.has_link(listed.id) || leads(listed.id);
+        let serves = |listed: &&Listed| self.is_foreign_voter_healthy(listed) || leads(listed.id);
         (self.foreign_voters().count(), self.foreign_voters().filter(serves).count())
+    }
+
+    /// An unmanaged voter is healthy if it has received its data and the leader is connected to it.
+    fn is_foreign_voter_healthy(&self, listed: &Listed) -> bool {
+        listed.started() && self.has_link(listed.id)
     }
 
     /// Returns whether the leader reports a connection to the member.
@@ -94,9 +103,9 @@ impl<'a> Roster<'a> {
         self.seats.iter().filter(|seat| seat.listed.learner)
     }
 
-    /// Counts the healthy voters. An unmanaged voter is healthy if the leader is connected to it.
+    /// Counts the healthy voters, including unmanaged ones.
     pub(crate) fn healthy_voters(&self) -> usize {
-        let foreign = self.foreign_voters().filter(|listed| self.has_link(listed.id));
+        let foreign = self.foreign_voters().filter(|listed| self.is_foreign_voter_healthy(listed));
         self.voting_seats().filter(|seat| seat.healthy()).count() + foreign.count()
     }
 
@@ -127,11 +136,12 @@ impl<'a> Roster<'a> {
         has + IN_SYNC_ENTRIES_MAX >= needs && has * 10 >= needs * 9
     }
 
-    /// Returns the best target for a leadership transfer: a healthy voter that is in sync and not in `except`. It prefers
-    /// the longest log, and then the lowest ordinal.
+    /// Returns the best target for a leadership transfer: a healthy voter that is in sync, has no volume fault and is
+    /// not in `except`. It prefers the longest log, and then the lowest ordinal.
     pub(crate) fn successor(&self, except: &[MemberName]) -> Option<&Seat<'a>> {
         let fit = |seat: &&Seat<'a>| {
             seat.healthy()
+                && !seat.has_volume_fault()
                 && self.in_step(seat)
                 && !except.contains(&seat.name)
                 && !self.is_leader(seat.listed.id)
@@ -147,12 +157,23 @@ impl<'a> Seat<'a> {
         let told = observed.told_by(&name);
         let told = told.filter(|told| told.member == listed.id && told.age <= RESPONSE_AGE_MAX);
         let disk = observed.disks.get(&name).filter(|disk| !disk.is_lost());
-        Seat { process: observed.processes.get(&name), disk, told, listed, name }
+        let volume_health = observed.volume_health.get(&name);
+        Seat { process: observed.processes.get(&name), disk, told, volume_health, listed, name }
     }
 
     /// Returns whether it serves, or follows the leader as a learner.
     pub(crate) fn healthy(&self) -> bool {
         self.told.is_some_and(|told| told.healthy)
+    }
+
+    /// Returns whether it is repairing its files. It may serve meanwhile.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.volume_health.is_some_and(|health| health.damage.is_some())
+    }
+
+    /// Returns whether it is repairing its files or has stepped aside.
+    pub(crate) fn has_volume_fault(&self) -> bool {
+        self.is_damaged() || self.volume_health.is_some_and(|health| health.stepped_aside)
     }
 
     /// Returns the ID of the data directory that received a bootstrap grant.

@@ -37,6 +37,8 @@ pub(crate) enum Health {
     DiskLost { detail: String },
     /// Its disk cannot be read as it was written.
     Corrupt { detail: String },
+    /// Its volume is a copy. Only the user can decide whether the copy or its original is wanted.
+    Copied,
     /// Its disk can be used on this node only, and the node is gone.
     NodeGone { node: String },
     /// Its disk can be used on this node only, which takes no new processes, and its own is gone
@@ -75,6 +77,7 @@ pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
         Some(Answer::Unfit { fault: DiskFault::Corrupt, detail, .. }) => {
             return Health::Corrupt { detail: detail.clone() };
         }
+        Some(Answer::Unfit { fault: DiskFault::Copied, .. }) => return Health::Copied,
         // A founder that has yet to hear that the cluster is formed is no other disk.
         Some(Answer::Unborn(unborn)) if seat.listed.started() && !is_founder_on(seat, unborn) => {
             return Health::DiskLost { detail: "its volume is empty".to_owned() };
@@ -105,6 +108,20 @@ pub(crate) fn classify(roster: &Roster<'_>, seat: &Seat<'_>) -> Health {
         (Some(_), _) => Health::Restarting,
         (None, _) => Health::Unknown,
     }
+}
+
+/// Returns the member's damage if its repair has made no progress for `timeout`, and a new member could get intact
+/// data. A peer that has only just connected may still end the stall.
+pub(super) fn stalled_repair<'o>(
+    roster: &Roster<'o>,
+    seat: &Seat<'o>,
+    timeout: SignedDuration,
+) -> Option<&'o str> {
+    let health = seat.volume_health.filter(|health| health.stalled_for >= timeout.unsigned_abs())?;
+    let has_source = roster.voting_seats().any(|other| other.healthy() && !other.is_damaged());
+    let mut links = roster.observed.measured.iter().filter(|link| link.from == seat.listed.id);
+    let has_new_peer = links.any(|link| link.measured_for < MEASURED_WITHIN);
+    health.damage.as_deref().filter(|_| has_source && !has_new_peer)
 }
 
 /// Whether this very disk had leave to found the cluster.
@@ -156,6 +173,8 @@ pub(crate) fn unreachable_since(roster: &Roster<'_>, seat: &Seat<'_>) -> Option<
     match is_linked(roster, seat) {
         _ if seat.healthy() || driven_from(roster, seat).is_some() => None,
         Some(true) => None,
+        // Neither has failed: one returns by itself, and the other waits for the user.
+        _ if seat.has_volume_fault() || observed.copied_volume(&seat.name).is_some() => None,
         _ if crate::tls::may_cause_outage(observed, &seat.name) => None,
         Some(false) if observed.spec.paused || seat.process.is_none() => None,
         Some(false) if is_on_trial(roster, seat) || has_yet_no_node(seat) => None,

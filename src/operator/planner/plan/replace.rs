@@ -9,7 +9,7 @@ use kvorum_api::{OnDrain, OperationKind};
 use super::action::{act, wait};
 use super::health::{self, Health};
 use super::{removal, safety};
-use crate::names::MemberName;
+use crate::names::{MemberName, REPLACE};
 use crate::observed::roster::{Roster, Seat};
 use crate::reason::{Reason, WaitingOn};
 use crate::step::{Plan, Step};
@@ -45,8 +45,7 @@ pub(super) fn plan(validated: &Validated, roster: &Roster<'_>) -> Option<Plan> {
     let failed = next(validated, roster)?;
     let (seat, reason) = (failed.seat, failed.reason());
     let (member, operation) = (&seat.name, OperationKind::Replace);
-    // It may be that only the operator does not hear it: clients are led away as from one that serves.
-    if matches!(failed.why, Why::Asked) {
+    if failed.may_serve() {
         return Some(removal::remove_first(roster, std::slice::from_ref(member), reason, operation));
     }
     if let Some(waiting_on) = safety::against_removing(roster, seat) {
@@ -93,10 +92,16 @@ pub(super) fn failed<'r, 'o>(
 /// The member that leaves before another comes, although clients may be led to it.
 pub(super) fn leaves_first<'r>(validated: &'r Validated, roster: &'r Roster<'_>) -> Option<&'r MemberName> {
     let failed = next(validated, roster)?;
-    matches!(failed.why, Why::Asked).then_some(&failed.seat.name)
+    failed.may_serve().then_some(&failed.seat.name)
 }
 
 impl Failed<'_, '_> {
+    /// Returns whether it may have clients, and so must leave gracefully. A damaged member still serves, and one that
+    /// the user asked to replace may be unreachable only from the operator.
+    fn may_serve(&self) -> bool {
+        self.seat.healthy() || matches!(self.why, Why::Asked)
+    }
+
     fn reason(&self) -> Reason {
         let member = self.seat.name.clone();
         match &self.why {
@@ -132,7 +137,13 @@ fn why_failed(validated: &Validated, roster: &Roster<'_>, seat: &Seat<'_>) -> Op
             let leaves = validated.spec.replacement.on_drain == OnDrain::Migrate || is_spare;
             leaves.then_some(Why::Drain { node })
         }
-        Health::Running | Health::Restarting | Health::Unknown => None,
+        Health::Running | Health::Restarting | Health::Unknown => {
+            // The text has no current figure, so that it causes only one event.
+            let timeout = health::timeout(validated, roster.observed);
+            let damage = health::stalled_repair(roster, seat, timeout)?;
+            Some(Why::Fault(format!("its repair has stalled: {damage}")))
+        }
+        Health::Copied => None,
     }
 }
 
@@ -148,6 +159,14 @@ pub(super) fn return_of(validated: &Validated, roster: &Roster<'_>) -> Option<Wa
     let replaces = validated.spec.replacement.enabled && roster.foreign.is_empty();
     roster.seats.iter().find_map(|seat| match health::classify(roster, seat) {
         Health::Drained { node } => Some(WaitingOn::Node { member: seat.name.clone(), node }),
+        Health::Copied => {
+            let what = format!(
+                "check that no second cluster uses copies of these volumes, then annotate the resource with \
+                 {REPLACE}={}",
+                seat.name
+            );
+            Some(WaitingOn::Person { what })
+        }
         _ if !replaces => None,
         Health::Unreachable { since } if roster.observed.now.duration_since(since) > RESTARTED_WITHIN => {
             let replaced_at = fails_at(validated, roster, since);

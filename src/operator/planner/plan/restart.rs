@@ -364,8 +364,13 @@ fn under_way(roster: &Roster<'_>, members: &[MemberName]) -> Option<OperationKin
     if let Some(kind @ (OperationKind::Roll | OperationKind::Restore)) = last {
         return Some(kind);
     }
-    let faulty =
-        |name: &MemberName| roster.seat(name).is_some_and(|seat| seat.running() && seat.told.is_some());
+    let faulty = |name: &MemberName| {
+        roster.seat(name).is_some_and(|seat| {
+            let responds =
+                seat.told.is_some() || seat.has_volume_fault() || observed.copied_volume(name).is_some();
+            seat.running() && responds
+        })
+    };
     (!members.iter().any(faulty)).then_some(OperationKind::Restore)
 }
 
@@ -378,6 +383,8 @@ pub(super) fn unhealthy_waits(roster: &Roster<'_>, members: &[MemberName]) -> Op
                 Some(WaitingOn::Process { member, detail: detail.clone() })
             }
             ProcessState::Stopping => Some(WaitingOn::Stopping { members: vec![member] }),
+            ProcessState::Running if seat.is_damaged() => Some(WaitingOn::Repair { member }),
+            ProcessState::Running if seat.has_volume_fault() => Some(WaitingOn::FreeSpace { member }),
             ProcessState::Running if seat.told.is_none() => {
                 Some(WaitingOn::Starting { members: vec![member] })
             }

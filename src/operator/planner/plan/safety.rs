@@ -56,6 +56,7 @@ pub(super) fn against_removing(roster: &Roster<'_>, member: &Seat<'_>) -> Option
     let refused = || if counts { unsettled(roster, (roster.voters() - 1) / 2 + 2) } else { None };
     undecided(roster)
         .or(spare)
+        .or_else(|| needed_for_repair(roster, member))
         .or_else(|| (healthy_after < after).then(|| missing(roster, after)))
         .or_else(refused)
 }
@@ -72,7 +73,7 @@ pub(super) fn against_stopping(roster: &Roster<'_>, member: &Seat<'_>) -> Option
         let needed = quorum(roster.voters());
         return (roster.healthy_voters() < needed).then(|| missing(roster, needed));
     }
-    undecided(roster).or_else(|| spare_missing(roster))
+    undecided(roster).or_else(|| spare_missing(roster)).or_else(|| needed_for_repair(roster, member))
 }
 
 /// Why those must not be stopped, whoever asks for it: a disk that is being deleted is gone as soon as its member
@@ -117,6 +118,12 @@ pub(super) fn corrupt_alarm(roster: &Roster<'_>) -> Option<WaitingOn> {
              alarm disarm, unless a promoted standby has raised it"
         ),
     })
+}
+
+/// An intact member stays while a voter is damaged, because that voter repairs itself from it.
+fn needed_for_repair(roster: &Roster<'_>, member: &Seat<'_>) -> Option<WaitingOn> {
+    let damaged = roster.voting_seats().find(|seat| seat.is_damaged())?;
+    (member.healthy() && !member.is_damaged()).then(|| WaitingOn::Repair { member: damaged.name.clone() })
 }
 
 fn spare_missing(roster: &Roster<'_>) -> Option<WaitingOn> {

@@ -165,7 +165,9 @@ fn departing(validated: &Validated, roster: &Roster<'_>) -> Vec<MemberName> {
 /// So many of the members that the cluster can best do without, in the order in which they leave.
 fn victims(roster: &Roster<'_>, count: usize) -> Vec<MemberName> {
     let mut seats: Vec<_> = roster.seats.iter().collect();
-    seats.sort_by_key(|seat| (seat.healthy(), !seat.listed.learner, Reverse(seat.name.ordinal())));
+    seats.sort_by_key(|seat| {
+        (seat.healthy(), !seat.listed.learner, !seat.is_damaged(), Reverse(seat.name.ordinal()))
+    });
     seats.truncate(count);
     seats.sort_by_key(|seat| roster.is_leader(seat.listed.id));
     seats.into_iter().map(|seat| seat.name.clone()).collect()

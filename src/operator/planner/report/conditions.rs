@@ -7,7 +7,7 @@ use kvorum_api::{
 };
 
 use super::outcome::{Outcome, Transfers};
-use super::{data, diagnosis, feature_level, network, placement};
+use super::{data, diagnosis, feature_level, network, placement, volume_health};
 use crate::condition::{Verdict, transition_time};
 use crate::names::REPLACE;
 use crate::names::SERVICE_ALIAS;
@@ -45,6 +45,7 @@ pub(super) fn conditions(
         degraded => degraded,
     };
     let degraded = diagnosis::diagnose(observed, roster, outcome, degraded);
+    let degraded = volume_health::explain(observed, degraded);
     let degraded = super::tls::degraded(observed).unwrap_or(degraded);
     let ready = ready(observed, roster, outcome, pending, [&available, &progressing, &degraded]);
     let auth = crate::auth::condition(observed);

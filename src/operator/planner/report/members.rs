@@ -10,6 +10,7 @@ use kvorum_api::{
 };
 use kvorum_core::types::Release;
 
+use super::volume_health;
 use crate::feature::{minimum_release, required_level};
 use crate::names::{MemberName, REPLACE};
 use crate::observed::roster::{Roster, Seat};
@@ -63,7 +64,16 @@ fn member(
         true => MemberState::Starting,
         false => state(process.map(|process| &process.state), told, roster.zip(seat)),
     };
+    let volume = volume_health::reported(observed, name, before);
     MemberStatus {
+        vote_pending: match roster {
+            Some(_) => seat.is_some_and(|seat| seat.listed.is_vote_pending() && !seat.healthy()),
+            None => before.is_some_and(|before| before.vote_pending) && told.is_none(),
+        },
+        stepped_aside: volume.stepped_aside,
+        damage: volume.damage,
+        repairs: i64::try_from(volume.repairs).ok().filter(|repairs| *repairs > 0),
+        last_repaired: (volume.repairs > 0).then_some(volume.last_repaired),
         role,
         id,
         leader: roster.and_then(Roster::leader).is_some_and(|leader| leader.name == *name),

@@ -16,6 +16,7 @@ mod recovery;
 mod rollout;
 mod storage;
 mod tls;
+mod volume_health;
 
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ pub struct Report {
 
 impl Report {
     /// Returns a Warning for each problem that `previous` did not show and [`Report::event`] does not cover, and
-    /// an event for the end of a restore in place.
+    /// events for the end of a restore in place, for repairs, and for members that step aside or return.
     #[doc(hidden)]
     pub fn warnings(&self, previous: &KvorumClusterStatus) -> Vec<Event> {
         let is_problem = |condition: &&Condition| match condition.kind {
@@ -92,6 +93,7 @@ impl Report {
             .filter(|new| self.event.iter().chain(&warnings).all(|event| event.reason != new.reason));
         warnings.extend(skipped);
         warnings.extend(in_place::result_event(previous, &self.status));
+        warnings.extend(volume_health::events(previous, &self.status));
         let changes =
             self.status.pending_changes.iter().filter(|change| !previous.pending_changes.contains(change));
         warnings.extend(changes.filter_map(|change| {

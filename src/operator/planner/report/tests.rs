@@ -5,6 +5,7 @@ mod diagnosis;
 mod network;
 mod placement;
 mod storage;
+mod volume_health;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -156,14 +156,33 @@ fn the_feature_level_is_a_variable_and_never_a_flag() {
     };
     let (unset, deferred) =
         (container(None, PodSettings::default()), container(Some(0), PodSettings::default()));
-    assert_eq!((unset.env, deferred.env), (None, Some(limit("0"))));
     assert_eq!(unset.args, deferred.args);
+    let limits = |container: k8s_openapi::api::core::v1::Container| {
+        Vec::from_iter(container.env.into_iter().flatten().filter(|set| set.name.contains("FEATURE_LEVEL")))
+    };
+    assert_eq!((limits(unset), limits(deferred)), (Vec::new(), limit("0")));
 
     let own_variable = PodSettings { env: limit("0"), ..Default::default() };
-    assert_eq!(container(Some(1), own_variable).env, Some(limit("0")));
+    assert_eq!(limits(container(Some(1), own_variable)), limit("0"));
     let own_flag =
         PodSettings { extra_args: vec!["--kvorum-max-feature-level=0".into()], ..Default::default() };
-    assert_eq!(container(Some(1), own_flag).env, None);
+    assert_eq!(limits(container(Some(1), own_flag)), []);
+}
+
+#[test]
+fn strict_peer_urls_are_set_unless_the_user_chooses_the_urls_or_the_mode() {
+    use serde_json::json;
+    for (spec, expected) in [
+        (json!({}), &["true"][..]),
+        (json!({ "bootstrap": { "srv": { "own": {} } } }), &["true"]),
+        (json!({ "bootstrap": { "srv": { "domain": "example.com" } } }), &[]),
+        (json!({ "pod": { "extraArgs": ["--kvorum-strict-peer-urls=false"] } }), &[]),
+        (json!({ "pod": { "env": [{ "name": "KVORUM_STRICT_PEER_URLS", "value": "false" }] } }), &["false"]),
+    ] {
+        let variables = crate::arguments::environment(&serde_json::from_value(spec).unwrap());
+        assert!(variables.iter().all(|variable| variable.name == "KVORUM_STRICT_PEER_URLS"));
+        assert_eq!(Vec::from_iter(variables.iter().flat_map(|variable| variable.value.as_deref())), expected);
+    }
 }
 
 #[test]

@@ -13,10 +13,10 @@ use super::clients::{Members, QUERY_TIMEOUT};
 use super::state;
 use crate::auth::AuthView;
 use crate::names::MemberName;
-use crate::observed::{Answer, Compared, Guard, Links, Measured, Observed, Told};
+use crate::observed::{Answer, Compared, Guard, Links, Measured, Observed, Told, VolumeHealth};
 use crate::tls::TlsView;
 
-/// Timeout for asking a member that is not serving for its release. It is short because the member may hang.
+/// Timeout for asking a member that is not serving for its release and volume health. It is short because the member may hang.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What the members reported.
@@ -28,6 +28,7 @@ pub(crate) struct Probe {
     measured: Vec<Measured>,
     releases: BTreeMap<MemberName, Release>,
     guards: BTreeMap<MemberId, Guard>,
+    volume_health: BTreeMap<MemberName, VolumeHealth>,
     /// The members that confirmed the operator's credential.
     accepted_by: BTreeSet<MemberName>,
     /// The members that require auth.
@@ -48,6 +49,7 @@ impl Probe {
             measured: self.measured,
             releases: self.releases,
             guards: self.guards,
+            volume_health: self.volume_health,
             auth: AuthView {
                 accepted_by: self.accepted_by,
                 required_by: self.required_by,
@@ -60,17 +62,30 @@ impl Probe {
     }
 
     fn record_state(&mut self, name: &MemberName, state: &MemberState) {
-        let Some(Answer::Told(status)) = self.responses.get_mut(name) else { return };
+        self.volume_health.extend(state::volume_health(state).map(|health| (name.clone(), health)));
+        self.releases.extend(state.version.parse().ok().map(|release| (name.clone(), release)));
+        let Some(Answer::Told(status)) = self.responses.get_mut(name) else {
+            // A read can hang while the member waits for a repair. Its links show whether a peer has just returned.
+            if let Ok(id) = state.position.member_id.parse()
+                && state.repair.is_some()
+            {
+                self.measured.extend(state.links.iter().filter_map(|link| state::measured(id, link)));
+            }
+            return;
+        };
         status.epoch = Some(state.position.epoch.clone());
         status.feature_level = state::applied_level(state);
         status.levels = Some(state.member_levels);
         let id = status.member;
+        // A follower that has stepped aside may still serve reads, but it acknowledges no write.
+        if state.stepped_aside && status.leader != Some(id) {
+            (status.healthy, status.list) = (false, None);
+        }
         if status.leader == Some(id) && self.links.is_none() {
             self.links = Some(state::links(&state.links));
             self.compared = state.compared.as_ref().and_then(state::compared);
         }
         self.measured.extend(state.links.iter().filter_map(|link| state::measured(id, link)));
-        self.releases.extend(state.version.parse().ok().map(|release| (name.clone(), release)));
         self.guards.insert(id, Guard { managed: state.managed_membership, synced: !state.unsafe_no_fsync });
         self.accepted_by.extend((state.operator_authorized == Some(true)).then(|| name.clone()));
         self.required_by.extend(state.auth_required.then(|| name.clone()));
@@ -124,7 +139,7 @@ impl Members {
         if probe.has_raised_level() {
             let is_unjoined = |answer: &Answer| matches!(answer, Answer::Silent { .. } | Answer::Unborn(_));
             for (name, state) in self.read_states(&urls, &probe, is_unjoined, RELEASE_TIMEOUT).await {
-                probe.releases.extend(state.version.parse().ok().map(|release| (name, release)));
+                probe.record_state(&name, &state);
             }
         }
         probe

@@ -8,7 +8,7 @@ use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::MemberId;
 
 use crate::observed::{
-    Agreement, Answer, Compared, DiskFault, Links, Listed, Measured, MemberList, Stand, Unborn,
+    Agreement, Answer, Compared, DiskFault, Links, Listed, Measured, MemberList, Stand, Unborn, VolumeHealth,
 };
 
 /// Returns the level that the member has applied. Kvorum 0.1 reports none and is always at level 0.
@@ -46,11 +46,26 @@ pub(super) fn compared(check: &kvorum_client::Compared) -> Option<Compared> {
     Some(Compared { agreement, detail: check.detail.clone() })
 }
 
+/// Returns `None` unless the member runs, because it knows nothing about its volume before that.
+pub(super) fn volume_health(state: &MemberState) -> Option<VolumeHealth> {
+    let repair = state.repair.clone().unwrap_or_default();
+    matches!(state.state, ServerState::Voter | ServerState::Learner).then(|| VolumeHealth {
+        damage: Some(repair.damage).filter(|damage| !damage.is_empty()),
+        stalled_for: Duration::from_secs(repair.stalled_seconds),
+        repairs: repair.repairs,
+        last_repaired: repair.last_repaired,
+        stepped_aside: state.stepped_aside,
+    })
+}
+
 /// Classifies a member that runs but does not serve. Returns `None` if its state does not explain that.
 pub(super) fn not_serving(member: MemberState) -> Option<Answer> {
     // Such a member has read nothing else, so its other fields are meaningless.
     if !member.needs_release.is_empty() {
         return Some(Answer::TooOld { needs: member.needs_release });
+    }
+    if member.reason_code == Some(ReasonCode::DataCopied) {
+        return Some(Answer::Unfit { fault: DiskFault::Copied, detail: member.reason, position: None });
     }
     if let Some(stand) = progress(&member) {
         let disk = Some(member.position.disk).filter(|disk| !disk.is_empty());
@@ -198,10 +213,23 @@ mod tests {
             Some(Answer::Unfit { fault: DiskFault::Lost, .. })
         ));
         assert_eq!(answer("member", ReasonCode::DataTooNew), None);
+        assert_eq!(
+            answer("member", ReasonCode::DataCopied),
+            Some(Answer::Unfit { fault: DiskFault::Copied, detail: "why".into(), position: None })
+        );
         let Some(Answer::Unborn(refused)) = answer("", ReasonCode::DuplicateName) else {
             panic!("not refused")
         };
         assert_eq!(refused.reason_code, Some(ReasonCode::DuplicateName));
+    }
+
+    #[test]
+    fn only_a_running_member_reports_its_volume_health() {
+        let health = |json| volume_health(&serde_json::from_str(json).unwrap());
+        assert_eq!(health(r#"{"state":"starting"}"#), None);
+        assert_eq!(health(r#"{"state":"voter","repair":{}}"#), Some(VolumeHealth::default()));
+        let damaged = health(r#"{"state":"voter","repair":{"damage":"a","stalledSeconds":7}}"#).unwrap();
+        assert_eq!((damaged.damage.as_deref(), damaged.stalled_for.as_secs()), (Some("a"), 7));
     }
 
     #[test]

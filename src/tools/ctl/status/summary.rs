@@ -80,6 +80,8 @@ pub(super) struct Member {
     pub id: String,
     pub role: Role,
     pub state: State,
+    /// It was added as a voter, but has not received its data.
+    pub vote_pending: bool,
     /// Why it is not in sync.
     pub message: Option<String>,
     /// Log entries that the most advanced member has applied and this one has not.
@@ -102,6 +104,10 @@ pub(super) enum State {
     CatchingUp,
     /// A peer is connected to it, but this client is not.
     SeenByPeers,
+    /// It repairs damaged files, and still votes.
+    Repairing,
+    /// Its volume is full, so it neither votes nor acknowledges writes.
+    SteppedAside,
     NoLeader,
     Unhealthy,
     NotStarted,
@@ -115,7 +121,7 @@ impl State {
     }
 
     fn is_down(self) -> bool {
-        matches!(self, State::Unhealthy | State::NotStarted | State::Unreachable)
+        matches!(self, State::SteppedAside | State::Unhealthy | State::NotStarted | State::Unreachable)
     }
 }
 
@@ -213,6 +219,16 @@ impl Summary {
             };
             warnings.push(format!("{} {problem}", probe.url));
         }
+        for probe in probes {
+            let repair = probe.state.as_ref().and_then(|state| state.repair.as_ref());
+            let member = self.members.iter().find(|member| member.endpoint.as_ref() == Some(&probe.url));
+            if let Some((member, repair)) = member.zip(repair.filter(|repair| repair.repairs > 0)) {
+                warnings.push(format!(
+                    "{}: check its disk. Repairs since its start: {}, the last of: {}",
+                    member.name, repair.repairs, repair.last_repaired
+                ));
+            }
+        }
         if probes.iter().any(|probe| probe.is_denied) {
             warnings.push(match &survey.login_error {
                 Some(error) => format!("Names and alarms may be missing, because the login failed: {error}"),
@@ -235,14 +251,34 @@ impl Summary {
         warnings
     }
 
+    fn names(&self, matches: impl Fn(&Member) -> bool) -> String {
+        Vec::from_iter(self.members.iter().filter(|member| matches(member)).map(|member| &*member.name))
+            .join(", ")
+    }
+
+    /// A new voter joins only if most of the other voters confirm that it has never run. Starting it cannot replace them.
+    fn action_for_pending_votes(&self) -> Option<String> {
+        let pending = Some(self.names(|member| member.vote_pending)).filter(|names| !names.is_empty())?;
+        let has_vote = |member: &Member| member.role != Role::Learner && !member.vote_pending;
+        let voters = || self.members.iter().filter(|member| has_vote(member));
+        let up = voters().filter(|member| !member.state.is_down()).count();
+        let missing = (voters().count() / 2 + 1).checked_sub(up).filter(|missing| *missing > 0 && up > 0)?;
+        Some(format!(
+            "{pending} has no vote yet, and cannot help to elect a leader. Start {missing} of: {}. If they are lost \
+             for good, stop the others and run `kvorumctl recover plan` (docs/recovery.md).",
+            self.names(|member| has_vote(member) && member.state.is_down())
+        ))
+    }
+
     fn choose_action(&self, survey: &Survey) -> Option<String> {
         let voters = || self.members.iter().filter(|member| member.role != Role::Learner);
         let down =
             Vec::from_iter(voters().filter(|member| member.state.is_down()).map(|member| &*member.name));
         let (quorum, up) = (voters().count() / 2 + 1, voters().count() - down.len());
         let down = down.join(", ");
-        let cut_off = self.members.iter().filter(|member| member.state == State::NoLeader);
-        let cut_off = Vec::from_iter(cut_off.map(|member| &*member.name)).join(", ");
+        let [cut_off, full, damaged] = [State::NoLeader, State::SteppedAside, State::Repairing]
+            .map(|state| self.names(|member| member.state == state));
+        let pending = self.action_for_pending_votes().filter(|_| self.leader.is_none());
         Some(match self.phase {
             Phase::Unreachable if survey.probes.iter().any(|probe| probe.is_denied) => {
                 "Pass --user or a client certificate.".to_owned()
@@ -253,6 +289,12 @@ impl Summary {
             _ if self.has_alarm("CORRUPT") => {
                 "Replace the member that the CORRUPT alarm names (docs/operations/data-differ.md).".to_owned()
             }
+            _ if !full.is_empty() => {
+                format!(
+                    "Free space on the volume of {full}, which then returns (docs/operations/disk-full.md)."
+                )
+            }
+            _ if pending.is_some() => return pending,
             _ if self.leader.is_none() && up < quorum && up > 0 => format!(
                 "A leader needs {quorum} voters. Start {} of: {down}. If they are lost for good, stop the others and \
                  run `kvorumctl recover plan` (docs/recovery.md).",
@@ -272,6 +314,9 @@ impl Summary {
             Phase::Unavailable => "Fix the causes above, and read the members' logs.".to_owned(),
             _ if !cut_off.is_empty() => {
                 format!("The leader does not reach {cut_off}. Check the network and TLS to the peer URLs.")
+            }
+            _ if down.is_empty() && !damaged.is_empty() => {
+                format!("Wait for the repair of {damaged}. If it stalls, see docs/operations/data-differ.md.")
             }
             _ if down.is_empty() => return None,
             _ => format!(
@@ -333,7 +378,11 @@ fn judge(
         Some(probe) => judge_response(probe, lag),
         None => judge_silence(survey, probes, id, listed),
     };
+    let vote_pending = is_vote_pending(survey, probes, id, listed);
+    // A connection from the leader does not mean that the member has its data.
+    let state = if vote_pending && state == State::SeenByPeers { State::NotStarted } else { state };
     Member {
+        vote_pending,
         name: if listed.name.is_empty() { id.clone() } else { listed.name.clone() },
         id: id.clone(),
         role: match listed.is_learner {
@@ -349,9 +398,30 @@ fn judge(
     }
 }
 
+/// A member publishes its name once it has caught up. In etcd, it votes before that.
+fn is_vote_pending(survey: &Survey, probes: &[&Probe], id: &String, listed: &Listed) -> bool {
+    let states = || probes.iter().filter_map(|probe| probe.state.as_ref());
+    let own = probes.iter().find(|probe| probe.member_id().as_ref() == Some(id));
+    let is_name_known =
+        survey.list.is_some() || states().flat_map(|state| &state.waiting_for).any(|peer| peer.member == *id);
+    let has_no_data = match own {
+        Some(probe) => probe.state.as_ref().is_some_and(|state| state.position.stage == "joining"),
+        None => states().next().is_some() && is_name_known && listed.name.is_empty(),
+    };
+    has_no_data && !listed.is_learner
+}
+
 fn judge_response(probe: &Probe, lag: Option<u64>) -> (State, Option<String>) {
     match (&probe.state, &probe.read) {
         (Some(state), _) if !is_running(state) => (State::Unhealthy, Some(state.summary())),
+        (Some(state), _) if state.stepped_aside => {
+            (State::SteppedAside, Some("another program has filled its volume".to_owned()))
+        }
+        (Some(MemberState { repair: Some(repair), .. }), _) if !repair.damage.is_empty() => {
+            let message =
+                format!("is repairing, without progress for {} s: {}", repair.stalled_seconds, repair.damage);
+            (State::Repairing, Some(message))
+        }
         _ if probe.leader_id().is_none() => (State::NoLeader, None),
         _ if lag > Some(IN_SYNC_LAG_MAX) => (State::CatchingUp, None),
         // A standby refuses reads by design.

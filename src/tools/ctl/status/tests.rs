@@ -1,6 +1,6 @@
 //! Summaries of surveys that are hard to cause on real members. `tests/ctl/status.rs` covers the rest.
 
-use kvorum_client::{Link, MemberState, ServerState};
+use kvorum_client::{Link, MemberState, RepairState, ServerState};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::summary::{Phase, State, Summary};
@@ -146,4 +146,60 @@ fn an_alarm_shows_without_credentials() {
 fn a_member_that_the_leader_does_not_reach_needs_action() {
     let summary = summarize(|survey| status(survey, 2).leader = 0);
     assert!(summary.action.unwrap().starts_with("The leader does not reach m3."));
+}
+
+#[test]
+fn a_damaged_member_and_past_repairs_are_shown() {
+    let with_repair = |damage: &str| {
+        let (damage, last_repaired) = (damage.to_owned(), "segment 6".to_owned());
+        let repair = RepairState { damage, stalled_seconds: 4, repairs: 1, last_repaired };
+        summarize(|survey| survey.probes[1].state.as_mut().unwrap().repair = Some(repair))
+    };
+    let (damaged, repaired) = (with_repair("segment 7"), with_repair(""));
+    assert_eq!((damaged.phase, damaged.members[1].state), (Phase::Degraded, State::Repairing));
+    assert_eq!(damaged.warnings[0], "m2: is repairing, without progress for 4 s: segment 7");
+    assert!(damaged.action.unwrap().starts_with("Wait for the repair of m2."));
+    assert_eq!((repaired.phase, repaired.action), (Phase::Running, None));
+    assert_eq!(repaired.warnings, ["m2: check its disk. Repairs since its start: 1, the last of: segment 6"]);
+}
+
+#[test]
+fn a_member_that_has_stepped_aside_needs_free_space() {
+    let summary = summarize(|survey| survey.probes[2].state.as_mut().unwrap().stepped_aside = true);
+    assert!(screen(&summary).contains("Degraded, 2/3 members ready"));
+    assert_eq!(summary.members[2].state, State::SteppedAside);
+    assert!(summary.action.unwrap().starts_with("Free space on the volume of m3"));
+}
+
+/// m3 was added as a voter, and has not published its name.
+fn add_voter(survey: &mut Survey) {
+    let added = &mut survey.list.as_mut().unwrap()[2];
+    (added.name, added.client_ur_ls) = Default::default();
+    survey.probes.pop();
+}
+
+#[test]
+fn a_connected_voter_without_data_is_not_ready() {
+    let summary = summarize(|survey| {
+        add_voter(survey);
+        survey.probes[0].state.as_mut().unwrap().links =
+            vec![Link { member: "3".into(), up: true, ..Link::default() }];
+    });
+    let text = screen(&summary);
+    assert!(text.contains("2/3 members ready") && text.contains("no vote yet"), "{text}");
+    assert!(summary.action.unwrap().ends_with("survives: 0."));
+}
+
+#[test]
+fn a_voter_without_data_is_not_offered_as_a_way_to_a_quorum() {
+    let summary = summarize(|survey| {
+        add_voter(survey);
+        survey.probes.remove(0);
+        (status(survey, 0).leader, survey.probes[0].read) = (0, None);
+    });
+    let action = summary.action.unwrap();
+    assert!(
+        action.starts_with("3 has no vote yet, and cannot help to elect a leader. Start 1 of: m1."),
+        "{action}"
+    );
 }

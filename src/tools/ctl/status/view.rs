@@ -78,6 +78,7 @@ fn tls(summary: &Summary, now: Timestamp) -> Option<String> {
 fn row(member: &Member, has_leader: bool) -> [String; 7] {
     let role = match member.role {
         Role::Leader => style("leader").bold(),
+        Role::Voter if member.vote_pending => style("no vote yet").yellow(),
         Role::Voter => style(if has_leader { "follower" } else { "voter" }),
         Role::Learner => style("learner"),
     };
@@ -85,6 +86,8 @@ fn row(member: &Member, has_leader: bool) -> [String; 7] {
         State::InSync => style("in sync").green(),
         State::CatchingUp => style("catching up").yellow(),
         State::SeenByPeers => style("seen by peers").yellow(),
+        State::Repairing => style("repairing").yellow(),
+        State::SteppedAside => style("stepped aside").red(),
         State::NoLeader => style("no leader").red(),
         State::Unhealthy => style("unhealthy").red(),
         State::NotStarted => style("not started").red(),

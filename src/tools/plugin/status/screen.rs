@@ -137,6 +137,7 @@ fn gaps(window: &RecoverableWindow) -> Option<String> {
 fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now: Timestamp) -> [String; 7] {
     let role = match status.role {
         _ if status.leader => style("leader").bold(),
+        MemberRole::Voter if status.vote_pending => style("no vote yet").yellow(),
         MemberRole::Voter => style(if has_leader { "follower" } else { "voter" }),
         MemberRole::Learner => style("learner"),
         MemberRole::Unlisted => style("-"),
@@ -144,6 +145,8 @@ fn row(Member { status, zone, lag, size_bytes }: &Member, has_leader: bool, now:
     let state = match (status.state, status.health) {
         (MemberState::Stopping, _) => style("stopping").yellow(),
         (MemberState::Stopped, _) => style("stopped").red(),
+        _ if status.stepped_aside => style("stepped aside").red(),
+        _ if status.damage.is_some() => style("repairing").yellow(),
         // The status has this state for every silent member whose Pod exists, even if its node is down.
         (MemberState::Starting, _) if status.unhealthy_since.is_some() => style("not responding").red(),
         (MemberState::Starting, _) => style("starting").yellow(),
@@ -240,6 +243,18 @@ mod tests {
         member.unhealthy_since = serde_json::from_value("2026-03-01T11:59:26Z".into()).unwrap();
         let text = render(&Summary::new(&cluster, &[Sample::default()]), fixture::NOW.parse().unwrap(), 80);
         assert!(text.contains("not responding (34s)"), "{text}");
+    }
+
+    #[test]
+    fn volume_faults_and_a_pending_vote_are_shown() {
+        let mut cluster = fixture::cluster();
+        let members = &mut cluster.status.as_mut().unwrap().members;
+        members[0].damage = Some("segment 7".into());
+        (members[1].stepped_aside, members[2].vote_pending) = (true, true);
+        let text = screen(&Summary::new(&cluster, &[(); 3].map(|()| Sample::default())));
+        for (name, expected) in [("db-0", "repairing"), ("db-1", "stepped aside"), ("db-2", "no vote yet")] {
+            assert!(text.lines().any(|line| line.starts_with(name) && line.contains(expected)), "{text}");
+        }
     }
 
     #[test]

@@ -376,7 +376,11 @@ fn evident<'a>(observed: &'a Observed, name: &MemberName, id: &str) -> Fate<'a> 
                 return Fate::Lost;
             }
         }
-        Some(Answer::Held { .. } | Answer::Silent { .. }) | None => {}
+        // The original of a copy may still run, so only the user can declare that member lost.
+        Some(
+            Answer::Unfit { fault: DiskFault::Copied, .. } | Answer::Held { .. } | Answer::Silent { .. },
+        )
+        | None => {}
     }
     let Some(disk) = disk.filter(|disk| !disk.is_lost()) else { return Fate::Lost };
     if observed.gone_with(disk).is_some() {

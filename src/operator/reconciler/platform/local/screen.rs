@@ -237,6 +237,11 @@ mod tests {
             unreachable_since: None,
             unhealthy_since: None,
             claim: None,
+            vote_pending: false,
+            stepped_aside: false,
+            damage: None,
+            repairs: None,
+            last_repaired: None,
         }
     }
 

@@ -130,6 +130,7 @@ impl World {
             measured: self.measured(),
             releases: self.releases(),
             guards: self.guards(),
+            volume_health: Default::default(),
             import: Default::default(),
             compared: self.compared.clone(),
             tls: Default::default(),

@@ -1,0 +1,201 @@
+//! Members with a damaged, full or copied volume, and voters that have no data yet.
+
+use jiff::SignedDuration;
+
+use super::*;
+use crate::observed::roster::Roster;
+use crate::observed::{DiskFault, Links, Measured, VolumeHealth};
+use crate::plan::surroundings;
+use crate::reason::WaitingOn;
+use crate::step::{Plan, Step};
+
+const DAMAGE: &str = "segment 7 fails its checksum";
+
+fn name(ordinal: u32) -> MemberName {
+    MemberName::new("db", ordinal)
+}
+
+/// Three members, led by db-0, which is connected to the members with these IDs.
+fn cluster(silent: &[u32], linked: &[u64]) -> Observed {
+    let mut observed = look(silent);
+    let settings = validate(&observed).unwrap().settings;
+    observed.processes.values_mut().for_each(|process| process.settings = settings.clone());
+    let up: std::collections::BTreeSet<_> = linked.iter().copied().map(MemberId).collect();
+    observed.links = Some(Links { settled: up.clone(), up });
+    observed
+}
+
+fn damage(observed: &mut Observed, ordinal: u32, stalled_seconds: u64) {
+    let (damage, stalled_for) = (Some(DAMAGE.to_owned()), Duration::from_secs(stalled_seconds));
+    observed.volume_health.insert(name(ordinal), VolumeHealth { damage, stalled_for, ..Default::default() });
+}
+
+fn plan_of(observed: &Observed) -> Plan {
+    plan(&validate(observed).unwrap(), observed, &[])
+}
+
+/// Publishes the status, and returns its events about single members.
+fn publish(observed: &mut Observed) -> Vec<String> {
+    let report = told_of(observed);
+    let events = report.warnings(&observed.status).into_iter().map(|event| event.reason);
+    let events =
+        events.filter(|reason| reason.starts_with("Member") && reason != "MemberUnhealthy").collect();
+    observed.status = report.status;
+    events
+}
+
+fn plan_after_an_hour(observed: &mut Observed) -> Plan {
+    publish(observed);
+    observed.now += SignedDuration::from_hours(1);
+    let measured = Measured { measured_for: Duration::from_secs(600), ..new_link(1, 2) };
+    observed.measured = vec![measured];
+    plan_of(observed)
+}
+
+fn new_link(from: u64, to: u64) -> Measured {
+    Measured {
+        from: MemberId(from),
+        to: MemberId(to),
+        round_trip: Duration::from_millis(1),
+        measured_for: Duration::from_secs(2),
+        clock_ahead_micros: 0,
+        clock_error: Duration::ZERO,
+    }
+}
+
+fn message(observed: &Observed, kind: ConditionType) -> String {
+    told_of(observed).status.conditions.into_iter().find(|found| found.kind == kind).unwrap().message
+}
+
+#[test]
+fn each_repair_causes_one_event() {
+    let mut observed = cluster(&[], &[2, 3]);
+    damage(&mut observed, 2, 1);
+    holds(
+        &told_of(&observed),
+        ConditionType::Degraded,
+        ConditionStatus::True,
+        ConditionReason::MemberCorrupt,
+    );
+    publish(&mut observed);
+    assert_eq!(observed.status.members[2].damage.as_deref(), Some(DAMAGE));
+    // The member misses a response, repairs again, and restarts.
+    for (repairs, expected) in
+        [(Some(1), 1), (Some(1), 0), (None, 0), (Some(1), 0), (Some(2), 1), (Some(0), 0), (Some(1), 1)]
+    {
+        let health =
+            |repairs| VolumeHealth { repairs, last_repaired: DAMAGE.to_owned(), ..Default::default() };
+        observed.volume_health = repairs.map(|repairs| (name(2), health(repairs))).into_iter().collect();
+        assert_eq!(publish(&mut observed), vec!["MemberRepaired"; expected], "{repairs:?}");
+    }
+    holds(&told_of(&observed), ConditionType::Ready, ConditionStatus::True, ConditionReason::AsSpecified);
+}
+
+#[test]
+fn a_member_that_has_stepped_aside_is_reported_and_not_replaced() {
+    let remove = Step::Remove { member: name(2), id: MemberId(3) };
+    assert_eq!(plan_after_an_hour(&mut cluster(&[2], &[2])).step, remove);
+
+    let mut observed = cluster(&[2], &[2]);
+    observed.volume_health.insert(name(2), VolumeHealth { stepped_aside: true, ..Default::default() });
+    assert_eq!(publish(&mut observed), ["MemberSteppedAside"]);
+    let plan = plan_after_an_hour(&mut observed);
+    assert_eq!((plan.step, plan.waiting_on), (Step::Nothing, Some(WaitingOn::FreeSpace { member: name(2) })));
+    assert!(message(&observed, ConditionType::Degraded).contains("db-2 has stepped aside"));
+
+    let mut returned = Observed { status: observed.status, ..cluster(&[], &[2, 3]) };
+    returned.volume_health.insert(name(2), VolumeHealth::default());
+    assert_eq!(publish(&mut returned), ["MemberReturned"]);
+    assert!(publish(&mut returned).is_empty());
+}
+
+#[test]
+fn a_damaged_member_is_replaced_only_if_its_repair_has_stalled() {
+    let mut observed = cluster(&[2], &[2]);
+    damage(&mut observed, 2, 299);
+    let plan = plan_after_an_hour(&mut observed);
+    assert_eq!((plan.step, plan.waiting_on), (Step::Nothing, Some(WaitingOn::Repair { member: name(2) })));
+
+    damage(&mut observed, 2, 300);
+    assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
+    let obstacles: [fn(&mut Observed); 4] = [
+        |observed| observed.spec.replacement.enabled = false,
+        |observed| observed.measured.push(new_link(3, 1)),
+        |observed| (0..2).for_each(|ordinal| damage(observed, ordinal, 300)),
+        |observed| {
+            observed.compared = Some(Compared { agreement: Agreement::NoMajority, detail: String::new() })
+        },
+    ];
+    for (index, obstacle) in obstacles.iter().enumerate() {
+        let mut observed = observed.clone();
+        obstacle(&mut observed);
+        assert_eq!(plan_of(&observed).step, Step::Nothing, "obstacle {index}");
+    }
+}
+
+#[test]
+fn a_stalled_member_that_serves_leaves_the_service_first() {
+    let mut observed = cluster(&[], &[2, 3]);
+    let before = surroundings(&validate(&observed).unwrap(), &observed);
+    damage(&mut observed, 2, 300);
+    assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::LedAway { members: vec![name(2)] }));
+    assert_ne!(surroundings(&validate(&observed).unwrap(), &observed), before);
+    observed.processes.get_mut(&name(2)).unwrap().ready = false;
+    assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
+}
+
+#[test]
+fn a_damaged_member_does_not_become_leader_and_keeps_its_intact_peers() {
+    let mut observed = cluster(&[], &[2, 3]);
+    let successor = |observed: &Observed| Some(Roster::of(observed)?.successor(&[])?.name.clone());
+    assert_eq!(successor(&observed), Some(name(1)));
+    damage(&mut observed, 1, 0);
+    assert_eq!(successor(&observed), Some(name(2)));
+    observed.volume_health.insert(name(2), VolumeHealth { stepped_aside: true, ..Default::default() });
+    assert_eq!(successor(&observed), None);
+
+    observed.volume_health.clear();
+    observed.spec.snapshot_count += 1;
+    assert_eq!(plan_of(&observed).step, Step::Stop { member: name(1) });
+    damage(&mut observed, 2, 0);
+    assert_eq!(plan_of(&observed).waiting_on, Some(WaitingOn::Repair { member: name(2) }));
+}
+
+#[test]
+fn a_copied_volume_is_replaced_only_on_request() {
+    let mut observed = cluster(&[2], &[2]);
+    let copied =
+        Answer::Unfit { fault: DiskFault::Copied, detail: "its original runs".to_owned(), position: None };
+    observed.answers.insert(name(2), copied.clone());
+    assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
+    assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-2 is a copy"));
+    assert!(told_of(&observed).status.manual_action.unwrap().ends_with("kvorum.dev/replace=db-2"));
+    observed.to_move = Some("db-2".to_owned());
+    observed.processes.get_mut(&name(2)).unwrap().ready = false;
+    assert_eq!(plan_of(&observed).step, Step::Remove { member: name(2), id: MemberId(3) });
+
+    // Copies of all volumes are not lost data.
+    let mut observed = cluster(&[0, 1, 2], &[]);
+    observed.answers.values_mut().for_each(|answer| *answer = copied.clone());
+    assert_eq!(plan_after_an_hour(&mut observed).step, Step::Nothing);
+    holds(&told_of(&observed), ConditionType::DataLost, ConditionStatus::False, ConditionReason::Settled);
+    assert!(message(&observed, ConditionType::Degraded).contains("the volume of db-0 is a copy"));
+}
+
+#[test]
+fn a_voter_without_data_is_shown_and_does_not_count() {
+    let mut observed = cluster(&[2], &[2, 3, 9]);
+    for answer in observed.answers.values_mut() {
+        let Answer::Told(Told { list: Some(list), .. }) = answer else { continue };
+        list.members[2].name.clear();
+        let peer_urls = vec!["http://new:2380".to_owned()];
+        list.members.push(Listed { id: MemberId(9), name: String::new(), peer_urls, learner: false });
+    }
+    assert_eq!(message(&observed, ConditionType::Available), "2 of 4 voters are healthy");
+    assert!(message(&observed, ConditionType::MembershipDrift).contains("9 (http://new:2380, no vote yet)"));
+    // The mark outlasts the leader.
+    let leaderless = Observed { status: told_of(&observed).status, ..cluster(&[0, 2], &[]) };
+    let pending: Vec<_> =
+        told_of(&leaderless).status.members.iter().map(|member| member.vote_pending).collect();
+    assert_eq!(pending, [false, false, true]);
+}
