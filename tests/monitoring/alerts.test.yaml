@@ -104,6 +104,37 @@ tests:
         exp_samples: [{labels: '{alertname="KvorumDataInconsistent", kvorum_cluster="bad"}', value: 1}]
       - {expr: *firing, eval_time: 0m, exp_samples: []}
 
+  - name: KvorumDataRepaired
+    interval: 1m
+    input_series:
+      - series: kvorum_storage_repairs_total{kvorum_cluster="bad", pod="running", kind="segment"}
+        values: 0x69 1x80
+      - series: kvorum_storage_repairs_total{kvorum_cluster="bad", pod="started", kind="checkpoint"}
+        values: _x70 1x80
+      - series: kvorum_storage_repairs_total{kvorum_cluster="good", pod="running", kind="segment"}
+        values: 0x150
+      - series: kvorum_storage_repairs_total{kvorum_cluster="good", pod="started", kind="segment"}
+        values: _x70 0x80
+    promql_expr_test:
+      - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumDataRepaired", alertstate="firing"})
+        eval_time: 72m
+        exp_samples: [{labels: '{alertname="KvorumDataRepaired", kvorum_cluster="bad"}', value: 2}]
+      - {expr: *firing, eval_time: 70m, exp_samples: []}
+      - {expr: *firing, eval_time: 135m, exp_samples: []}
+
+  - name: KvorumDataDamaged
+    interval: 1m
+    input_series:
+      - series: kvorum_storage_damaged{kvorum_cluster="bad"}
+        values: 1x20
+      - series: kvorum_storage_damaged{kvorum_cluster="good"}
+        values: 0x19 1
+    promql_expr_test:
+      - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumDataDamaged", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="KvorumDataDamaged", kvorum_cluster="bad"}', value: 1}]
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+
   - name: KvorumFrequentLeaderChanges
     interval: 1m
     input_series:
@@ -300,6 +331,19 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{alertname="KvorumDiskNearlyFull", kvorum_cluster="bad"}', value: 1}]
       - {expr: *firing, eval_time: 4m, exp_samples: []}
+
+  - name: KvorumMemberSteppedAside
+    interval: 1m
+    input_series:
+      - series: kvorum_disk_stepped_aside{kvorum_cluster="bad"}
+        values: 1x20
+      - series: kvorum_disk_stepped_aside{kvorum_cluster="good"}
+        values: 0x19 1
+    promql_expr_test:
+      - expr: &firing count by (alertname, kvorum_cluster) (ALERTS{alertname="KvorumMemberSteppedAside", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="KvorumMemberSteppedAside", kvorum_cluster="bad"}', value: 1}]
+      - {expr: *firing, eval_time: 0m, exp_samples: []}
 
   - name: KvorumIndexMemoryNearlyFull
     interval: 1m

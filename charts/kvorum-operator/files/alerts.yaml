@@ -78,6 +78,31 @@ groups:
           description: >-
             The data hashes of the members of {{ $labels.namespace }}/{{ $labels.kvorum_cluster }} differ.
 
+      - alert: KvorumDataRepaired
+        # The second part finds a repair at startup, which precedes the first scrape.
+        expr: |-
+          sum without (kind) (
+            increase(kvorum_storage_repairs_total{kvorum_cluster!=""}[1h]) > 0
+            or kvorum_storage_repairs_total{kvorum_cluster!=""} unless kvorum_storage_repairs_total{kvorum_cluster!=""} offset 1h
+          ) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A member has repaired damaged data.
+          description: >-
+            Member {{ $labels.namespace }}/{{ $labels.pod }} found damage in its files and repaired it within the last
+            hour. Its disk may be failing.
+
+      - alert: KvorumDataDamaged
+        expr: |-
+          kvorum_storage_damaged{kvorum_cluster!=""} == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: A member cannot repair its damaged data.
+          description: >-
+            Member {{ $labels.namespace }}/{{ $labels.pod }} has damaged files, and its repair has not completed.
+
   - name: kvorum-performance
     rules:
       - alert: KvorumFrequentLeaderChanges
@@ -222,6 +247,17 @@ groups:
           description: >-
             Free space on {{ $labels.namespace }}/{{ $labels.pod }} is {{ $value | printf "%.1f" }} times the reserve.
             Puts fail below 1.
+
+      - alert: KvorumMemberSteppedAside
+        expr: |-
+          kvorum_disk_stepped_aside{kvorum_cluster!=""} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A member has stepped aside because its volume is full.
+          description: >-
+            Another program has filled the volume of {{ $labels.namespace }}/{{ $labels.pod }}. The member does not count
+            towards the quorum until there is free space.
 
       - alert: KvorumIndexMemoryNearlyFull
         expr: |-
