@@ -27,12 +27,17 @@ impl Ballast {
         (space.total / 16).min(16 << 20)
     }
 
+    /// Returns the size of the file, or 0 if it does not exist.
+    #[doc(hidden)]
+    pub fn allocated_bytes(&self) -> u64 {
+        fs::metadata(self.path()).map_or(0, |file| file.len())
+    }
+
     /// Allocates the file if that leaves `keep_free` bytes.
     pub fn restore(&self, keep_free: u64) -> io::Result<()> {
         let space = Disk::default().space(&self.directory)?;
         let bytes = Self::size_bytes(space);
-        let present = fs::metadata(self.path()).map_or(0, |file| file.len());
-        if present >= bytes || space.free < keep_free + bytes {
+        if self.allocated_bytes() >= bytes || space.free < keep_free + bytes {
             return Ok(());
         }
         match fallocate(File::create(self.path())?, FallocateFlags::empty(), 0, bytes) {

@@ -132,15 +132,44 @@ impl Checkpoints {
     /// # Errors
     /// When the folder cannot be read or written.
     pub fn drop_newer_at(folder: &Path, kept: Option<Position>) -> io::Result<()> {
-        let home = Self::read_only(folder);
+        Self::read_only(folder).drop_newer(kept)
+    }
+
+    /// Removes the checkpoints that are newer than `kept`, or all.
+    #[doc(hidden)]
+    pub fn drop_newer(&self, kept: Option<Position>) -> io::Result<()> {
         let age = |position: &Position| (position.index, position.term);
-        let positions = home.positions()?.into_iter();
+        let positions = self.positions()?.into_iter();
         let newer = positions.filter(|position| kept.as_ref().is_none_or(|kept| age(position) > age(kept)));
         for position in newer.collect::<Vec<_>>() {
-            home.fs.remove(&home.path(position))?;
-            home.fs.sync_folder(folder)?;
+            self.fs.remove(&self.path(position))?;
+            self.fs.sync_folder(&self.folder)?;
         }
         Ok(())
+    }
+
+    /// Verifies a checkpoint's checksum on the disk. Damage is `InvalidData`, and a missing file `NotFound`.
+    #[doc(hidden)]
+    pub fn scrub(&self, file: &CheckpointFile) -> io::Result<()> {
+        let mut all = Summed::new(self.fs.open_uncached(&file.path)?, &file.path)?;
+        if all.left + 4 != file.size_bytes {
+            return Err(broken(&file.path, "the size of the file has changed"));
+        }
+        io::copy(&mut all, &mut io::sink()).map(drop).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => error,
+            _ => broken(&file.path, &error.to_string()),
+        })
+    }
+
+    /// Returns the position and the first `bytes_max` of each checkpoint, newest first. Nothing is verified.
+    #[doc(hidden)]
+    pub fn read_fronts(&self, bytes_max: usize) -> io::Result<Vec<(Position, Bytes)>> {
+        let read = |position| {
+            let mut front = vec![0; bytes_max];
+            let count = self.fs.open(&self.path(position)).and_then(|file| file.read_at(&mut front, 0));
+            (position, Bytes::copy_from_slice(&front[..count.unwrap_or(0)]))
+        };
+        Ok(self.positions()?.into_iter().rev().map(read).collect())
     }
 
     /// The newest checkpoint; it is checked whole before it is trusted. One that fails is an error,
@@ -389,7 +418,10 @@ impl Read for Whole {
 
 impl Summed {
     fn open(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
-        let file = fs.open(path)?;
+        Self::new(fs.open(path)?, path)
+    }
+
+    fn new(file: Arc<dyn File>, path: &Path) -> io::Result<Self> {
         let size = file.size_bytes()?;
         let left = size.checked_sub(4).ok_or_else(|| broken(path, "the file is truncated"))?;
         let whole = io::BufReader::with_capacity(BUFFER_BYTES, Whole { file, offset: 0 });

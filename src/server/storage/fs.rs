@@ -1,10 +1,13 @@
 //! The seam to the file system: what the log and the checkpoints need of it, and no more.
 //! The real one is [`Disk`]; tests put a file system in its place that forgets what was not synced.
 
+#[cfg(target_os = "linux")]
+mod uncached;
+
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -31,6 +34,26 @@ pub trait Fs: Send + Sync {
     fn nonce(&self) -> u64 {
         rand::random()
     }
+    /// Opens a file for reading from front to back. If possible, the reads bypass the page cache.
+    #[doc(hidden)]
+    fn open_uncached(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.open(path)
+    }
+    /// Returns the space that the files in a directory take.
+    #[doc(hidden)]
+    fn usage(&self, folder: &Path) -> io::Result<Usage> {
+        let size = |name: String| self.open(&folder.join(name)).and_then(|file| file.size_bytes());
+        Ok(Usage { volume: 0, bytes: self.list(folder)?.into_iter().flat_map(size).sum() })
+    }
+}
+
+/// The space that one directory takes. Files that are deleted during the measurement are left out.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// Equal for directories on the same volume.
+    pub volume: u64,
+    pub bytes: u64,
 }
 
 /// Of a disk, in bytes.
@@ -126,6 +149,21 @@ impl Fs for Disk {
             total: told.f_blocks.saturating_mul(told.f_frsize),
             free: told.f_bavail.saturating_mul(told.f_frsize),
         })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_uncached(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        match uncached::UncachedFile::open(path) {
+            Ok(file) => Ok(Arc::new(file)),
+            // The file system has no direct I/O.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.open(path),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn usage(&self, folder: &Path) -> io::Result<Usage> {
+        let files = fs::read_dir(folder)?.flat_map(|entry| entry?.metadata());
+        Ok(Usage { volume: fs::metadata(folder)?.dev(), bytes: files.map(|file| file.blocks() * 512).sum() })
     }
 }
 

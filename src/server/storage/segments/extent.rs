@@ -120,13 +120,30 @@ pub struct StoredValues {
 }
 
 impl StoredValues {
-    /// Returns one value, if its CRC-32C is `checksum`. A mismatch is recorded as a fault.
+    fn stored(&self, range: Range<usize>) -> Option<&[u8]> {
+        let stored = self.extent.stored(range);
+        let start = stored.start.checked_sub(self.stored_start)?;
+        self.data.get(start..start + stored.len())
+    }
+
+    fn mismatch(&self, range: Range<usize>) -> io::Error {
+        let offset = self.extent.values_offset() + self.extent.stored(range).start as u64;
+        self.extent.segment.corrupt(offset, "checksum mismatch")
+    }
+
+    /// Verifies the stored bytes of a value, without decompressing them.
+    pub(super) fn verify(&self, range: Range<usize>, checksum: u32) -> io::Result<()> {
+        let is_intact = self.stored(range.clone()).is_some_and(|data| match data.len() == range.len() {
+            true => crc32c::crc32c(data) == checksum,
+            false => Frame::parse(data).is_some(),
+        });
+        if is_intact { Ok(()) } else { Err(self.mismatch(range)) }
+    }
+
+    /// Returns one value, if its CRC-32C is `checksum`. A mismatch marks the segment as damaged.
     pub fn get(&self, range: Range<usize>, checksum: u32) -> io::Result<Bytes> {
-        let (segment, stored) = (&self.extent.segment, self.extent.stored(range.clone()));
-        let mismatch =
-            || segment.corrupt(self.extent.values_offset() + stored.start as u64, "checksum mismatch");
-        let start = stored.start.checked_sub(self.stored_start).ok_or_else(mismatch)?;
-        let data = self.data.get(start..start + stored.len()).ok_or_else(mismatch)?;
+        let (segment, mismatch) = (&self.extent.segment, || self.mismatch(range.clone()));
+        let data = self.stored(range.clone()).ok_or_else(mismatch)?;
         let value = if data.len() == range.len() {
             self.data.slice_ref(data)
         } else {

@@ -14,11 +14,15 @@
 //! A block counts only if a checkpoint lists it, and the checkpoint's version covers this format. A process never
 //! appends to a segment that it did not create, so a torn tail needs no repair. A segment is deleted when no
 //! [`Extent`] refers to it.
+//!
+//! A failed read marks its segment as *damaged*. It is also a *fault*, which stops the member, unless the owner
+//! [repairs damage](Segments::tolerate_damage). A failed sync is always a fault.
 
 mod encoder;
 mod extent;
 mod frame;
 mod offsets;
+mod scrub;
 #[cfg(test)]
 mod tests;
 
@@ -37,9 +41,11 @@ use self::extent::CountedOffsets;
 pub use self::extent::{Extent, StoredValues};
 use self::frame::BaseRef;
 use self::offsets::Offsets;
+#[doc(hidden)]
+pub use self::scrub::{ListValues, ScrubCursor};
 use super::Ballast;
 use super::checkpoint::{LEFT_FOR_THE_LOG_MAX, UNSYNCED_MAX};
-use super::fs::{Disk, File, Fs, Space};
+use super::fs::{Disk, File, Fs, Space, Usage};
 
 const SUFFIX: &str = ".segment";
 const HEADER_BYTES: u64 = 12;
@@ -47,7 +53,7 @@ const HEADER_BYTES: u64 = 12;
 const COMPRESSED: u32 = 1 << 31;
 /// A segment is also sealed if its plain size is this many times the limit. That bounds the work to reclaim it.
 const PLAIN_FACTOR_MAX: u64 = 16;
-/// This file exists if a read has failed. The next start then verifies all values.
+/// This file exists after a fault. The next start then verifies all values.
 const SUSPECT: &str = "verify-at-start";
 
 /// The segments in one directory.
@@ -67,13 +73,14 @@ struct Directory {
     /// The first failed read or sync.
     fault: OnceLock<String>,
     marks_faults: AtomicBool,
+    tolerates_damage: AtomicBool,
     offsets_bytes: AtomicU64,
 }
 
 impl Directory {
     fn new(fs: Arc<dyn Fs>, path: PathBuf) -> Arc<Self> {
-        let (fault, marks_faults, offsets_bytes) = Default::default();
-        Arc::new(Self { fs, path, fault, marks_faults, offsets_bytes })
+        let (fault, marks_faults, tolerates_damage, offsets_bytes) = Default::default();
+        Arc::new(Self { fs, path, fault, marks_faults, tolerates_damage, offsets_bytes })
     }
 
     fn segment_path(&self, id: u64) -> PathBuf {
@@ -117,6 +124,10 @@ struct Segment {
     saved_bytes: AtomicU64,
     /// An earlier process wrote it.
     is_inherited: bool,
+    /// The end of the last block that this process has written or loaded. A crash may have torn the rest.
+    used_bytes: AtomicU64,
+    /// The first failed read.
+    damage: OnceLock<String>,
     directory: Arc<Directory>,
 }
 
@@ -129,6 +140,8 @@ impl Segment {
             size: size.into(),
             saved_bytes: 0.into(),
             is_inherited: size > 0,
+            used_bytes: 0.into(),
+            damage: OnceLock::new(),
             directory,
         })
     }
@@ -150,7 +163,7 @@ impl Segment {
         match self.file.read_at(&mut data, offset) {
             Ok(count) if count == len => Ok(data.into()),
             Ok(_) => Err(self.corrupt(offset, "the file is truncated")),
-            Err(error) => Err(self.directory.fail(self.id, error.kind(), error)),
+            Err(error) => Err(self.damaged(error.kind(), error)),
         }
     }
 
@@ -168,7 +181,38 @@ impl Segment {
     }
 
     fn corrupt(&self, offset: u64, what: &str) -> io::Error {
-        self.directory.fail(self.id, ErrorKind::InvalidData, format_args!("{what} at byte {offset}"))
+        self.damaged(ErrorKind::InvalidData, format_args!("{what} at byte {offset}"))
+    }
+
+    fn damaged(&self, kind: ErrorKind, what: impl std::fmt::Display) -> io::Error {
+        let message = format!("segment {}: {what}", self.directory.segment_path(self.id).display());
+        self.damage.get_or_init(|| message.clone());
+        if !self.directory.tolerates_damage.load(Ordering::Acquire) {
+            self.directory.record_fault(&message);
+        }
+        io::Error::new(kind, message)
+    }
+
+    /// Reads and verifies the heads of the block at `offset`.
+    fn read_heads(self: Arc<Self>, offset: u64) -> io::Result<(Bytes, Extent)> {
+        let mut header = self.read(offset, HEADER_BYTES as usize, true)?;
+        let (checksum, lengths) = (header.get_u32_le(), [header.get_u32_le(), header.get_u32_le()]);
+        let (stored_heads_len, stored_values_len) = (lengths[0] & !COMPRESSED, lengths[1]);
+        let mut extent = Extent { segment: self, offset, stored_heads_len, stored_values_len, offsets: None };
+        if extent.end() > extent.segment_bytes() {
+            return Err(extent.segment.corrupt(offset, "truncated block"));
+        }
+        let stored = extent.segment.read(offset + HEADER_BYTES, stored_heads_len as usize, true)?;
+        if extent.segment.checksum(offset, lengths, &stored) != checksum {
+            return Err(extent.segment.corrupt(offset, "checksum mismatch"));
+        }
+        if lengths[0] & COMPRESSED == 0 {
+            return Ok((stored, extent));
+        }
+        let (heads, offsets) = Offsets::split_off(&stored, stored_values_len)
+            .ok_or_else(|| extent.segment.corrupt(offset, "invalid offsets of compressed values"))?;
+        extent.offsets = Some(CountedOffsets::new(offsets, &extent.segment.directory));
+        Ok((Bytes::copy_from_slice(heads), extent))
     }
 }
 
@@ -226,7 +270,7 @@ impl Segments {
         self.directory.offsets_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the first failed read or sync. The member must stop after one.
+    /// Returns the first fault. The member must stop after one.
     pub fn fault(&self) -> Option<&str> {
         self.directory.fault.get().map(String::as_str)
     }
@@ -241,6 +285,18 @@ impl Segments {
         self.directory.marks_faults.store(true, Ordering::Release);
     }
 
+    /// From now on a failed read is no fault. The caller must repair the [damaged](Self::damaged) segments.
+    #[doc(hidden)]
+    pub fn tolerate_damage(&self) {
+        self.directory.tolerates_damage.store(true, Ordering::Release);
+    }
+
+    /// Returns the ID and the first error of each damaged segment. Never waits for the disk.
+    #[doc(hidden)]
+    pub fn damaged(&self) -> Vec<(u64, String)> {
+        self.files.lock().values().filter_map(|file| Some((file.id, file.damage.get()?.clone()))).collect()
+    }
+
     fn check_fault(&self) -> io::Result<()> {
         self.fault().map_or(Ok(()), |fault| Err(io::Error::other(fault)))
     }
@@ -250,27 +306,12 @@ impl Segments {
         let segment = self.files.lock().get(&id).cloned();
         let segment =
             segment.ok_or_else(|| self.directory.fail(id, ErrorKind::InvalidData, "the file is missing"))?;
-        let mut header = segment.read(offset, HEADER_BYTES as usize, true)?;
-        let (checksum, lengths) = (header.get_u32_le(), [header.get_u32_le(), header.get_u32_le()]);
-        let (stored_heads_len, stored_values_len) = (lengths[0] & !COMPRESSED, lengths[1]);
-        let mut extent = Extent { segment, offset, stored_heads_len, stored_values_len, offsets: None };
-        if extent.end() > extent.segment_bytes() {
-            return Err(extent.segment.corrupt(offset, "truncated block"));
-        }
-        let stored = extent.segment.read(offset + HEADER_BYTES, stored_heads_len as usize, true)?;
-        if extent.segment.checksum(offset, lengths, &stored) != checksum {
-            return Err(extent.segment.corrupt(offset, "checksum mismatch"));
-        }
-        if lengths[0] & COMPRESSED == 0 {
-            return Ok((stored, extent));
-        }
-        let (heads, offsets) = Offsets::split_off(&stored, stored_values_len)
-            .ok_or_else(|| extent.segment.corrupt(offset, "invalid offsets of compressed values"))?;
-        extent.offsets = Some(CountedOffsets::new(offsets, &self.directory));
+        let (heads, extent) = segment.read_heads(offset)?;
+        extent.segment.used_bytes.fetch_max(extent.end(), Ordering::Release);
         if extent.segment.is_inherited {
             self.count_saved(&extent);
         }
-        Ok((Bytes::copy_from_slice(heads), extent))
+        Ok((heads, extent))
     }
 
     /// Appends a block, and compresses those of the `compressible` values that shrink. It is durable after
@@ -287,15 +328,21 @@ impl Segments {
         self.check_append((heads.len() + values.len()) as u64)?;
         let mut writer = self.writer.lock();
         let segment = match &writer.active {
-            Some(active) if !self.is_full(active) => Arc::clone(active),
+            Some(active) if !self.is_full(active) && active.damage.get().is_none() => Arc::clone(active),
             _ => self.start_segment(&mut writer)?,
         };
         // It returns only after the write, so that no delta refers to a base that was never written.
         let mut encoder = std::mem::take(&mut writer.encoder);
         let heads_end = segment.size.load(Ordering::Acquire) + HEADER_BYTES + heads.len() as u64;
-        let extent = match encoder.encode(&segment, heads_end, values, compressible)? {
-            Some(Encoded { values, offsets }) => write_block(segment, heads, Some(offsets), &values)?,
-            None => write_block(segment, heads, None, values)?,
+        let extent = match encoder.encode(&segment, heads_end, values, compressible) {
+            Ok(Some(Encoded { values, offsets })) => write_block(segment, heads, Some(offsets), &values)?,
+            Ok(None) => write_block(segment, heads, None, values)?,
+            // A base is damaged, so the block goes to a new segment.
+            Err(_) if self.fault().is_none() => {
+                encoder = Encoder::default();
+                write_block(self.start_segment(&mut writer)?, heads, None, values)?
+            }
+            Err(error) => return Err(error),
         };
         writer.encoder = encoder;
         self.bytes.fetch_add(extent.end() - extent.offset, Ordering::Relaxed);
@@ -370,11 +417,23 @@ impl Segments {
 
     /// Deletes the segments that no extent refers to.
     pub fn remove_unused(&self) -> io::Result<()> {
-        let unused: Vec<_> =
-            self.files.lock().extract_if(.., |_, segment| Arc::strong_count(segment) == 1).collect();
+        self.remove_where(|segment| Arc::strong_count(segment) == 1)
+    }
+
+    /// Deletes the segments that were created since [`Self::open`]. No checkpoint may list them.
+    #[doc(hidden)]
+    pub fn remove_created(self) -> io::Result<()> {
+        self.remove_where(|segment| !segment.is_inherited)
+    }
+
+    fn remove_where(&self, matches: impl Fn(&Arc<Segment>) -> bool) -> io::Result<()> {
+        let removed: Vec<_> = self.files.lock().extract_if(.., |_, segment| matches(segment)).collect();
         self.check_fault()?;
-        for (id, segment) in unused {
-            self.directory.fs.remove(&self.directory.segment_path(id))?;
+        for (id, segment) in removed {
+            match self.directory.fs.remove(&self.directory.segment_path(id)) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
             self.bytes.fetch_sub(segment.size.load(Ordering::Acquire), Ordering::Relaxed);
             self.saved_bytes.fetch_sub(segment.saved_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
         }
@@ -384,6 +443,12 @@ impl Segments {
     /// Returns the size and free space of the volume.
     pub fn space(&self) -> io::Result<Space> {
         self.directory.fs.space(&self.directory.path)
+    }
+
+    /// Returns the space that the segments and checkpoints take.
+    #[doc(hidden)]
+    pub fn usage(&self) -> io::Result<Usage> {
+        self.directory.fs.usage(&self.directory.path)
     }
 
     /// Fails with `StorageFull` unless `bytes` fit and leave space for the WAL.
@@ -420,7 +485,7 @@ impl Segments {
         ))
     }
 
-    /// Returns whether a read failed in an earlier run.
+    /// Returns whether an earlier run ended with a fault.
     pub fn is_suspect(&self) -> io::Result<bool> {
         Ok(self.directory.fs.list(&self.directory.path)?.iter().any(|name| name == SUSPECT))
     }
@@ -452,6 +517,7 @@ fn write_block(
     extent.segment.file.write_at(&front, offset)?;
     extent.segment.file.write_at(values, extent.values_offset())?;
     extent.segment.size.store(extent.end(), Ordering::Release);
+    extent.segment.used_bytes.store(extent.end(), Ordering::Release);
     Ok(extent)
 }
 

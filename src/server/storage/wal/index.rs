@@ -45,6 +45,10 @@ pub(super) struct Index {
     pub(super) segments: VecDeque<Segment>,
     /// `None` while entries must not be compressed.
     pub(super) find_values: Option<FindValues>,
+    /// The end of what this process has written to the newest segment.
+    pub(super) written: Place,
+    /// A segment up to this sequence is damaged, and how.
+    pub(super) damage: Option<(u64, String)>,
 }
 
 /// An entry found: with its payload, or where to read it.
@@ -198,7 +202,7 @@ impl Index {
         Found::There { index, term: slot.term, payload_bytes: slot.payload_bytes as usize, place, segment }
     }
 
-    fn segment(&self, sequence: u64) -> Option<&Segment> {
+    pub(super) fn segment(&self, sequence: u64) -> Option<&Segment> {
         let oldest = self.segments.front()?.header.sequence;
         self.segments.get(sequence.checked_sub(oldest)? as usize)
     }

@@ -24,6 +24,7 @@ mod queue;
 mod recovery;
 mod replace;
 mod salvage;
+mod scrub;
 mod segment;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ mod writer;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -43,9 +45,11 @@ use self::index::Index;
 pub use self::queue::Batcher;
 use self::queue::Queue;
 #[doc(hidden)]
+pub use self::scrub::{Damage, ScrubCursor};
+#[doc(hidden)]
 pub use self::segment::stored_bytes;
 use self::writer::Writer;
-use super::fs::{Disk, Fs, Space};
+use super::fs::{Disk, Fs, Space, Usage};
 use super::{Ballast, UnsupportedVersion};
 
 const BUDGET_BYTES_MIN: u64 = 1 << 20;
@@ -112,6 +116,9 @@ pub struct Options {
     pub on_write: Option<OnWrite>,
     /// Released if a write finds the volume full.
     pub ballast: Option<Ballast>,
+    /// If the volume is still full then, the write waits for space instead of stopping the log.
+    #[doc(hidden)]
+    pub waits_for_space: bool,
 }
 
 impl Default for Options {
@@ -123,6 +130,7 @@ impl Default for Options {
             on_sync: None,
             on_write: None,
             ballast: None,
+            waits_for_space: false,
         }
     }
 }
@@ -366,6 +374,24 @@ impl Wal {
         self.fs.space(&self.directory)
     }
 
+    /// Returns the space that the log's files take.
+    #[doc(hidden)]
+    pub fn usage(&self) -> io::Result<Usage> {
+        self.fs.usage(&self.directory)
+    }
+
+    /// Returns whether writes are waiting because the volume is full. Nothing becomes durable meanwhile.
+    #[doc(hidden)]
+    pub fn is_waiting_for_space(&self) -> bool {
+        self.queue.space_wait.is_waiting.load(Ordering::Acquire)
+    }
+
+    /// Makes writes fail from now on if the volume is full, so that the log can be closed.
+    #[doc(hidden)]
+    pub fn stop_waiting_for_space(&self) {
+        self.queue.space_wait.is_cancelled.store(true, Ordering::Release);
+    }
+
     /// Term and index of the first entry of each term that is present, oldest first.
     pub fn terms(&self) -> Vec<(u64, u64)> {
         self.index.lock().terms()
@@ -405,6 +431,10 @@ impl Wal {
             Some(mut writer) => {
                 drop(index);
                 writer.write_jobs(vec![job]);
+                if self.is_waiting_for_space() {
+                    // This wakes the batcher, which retries.
+                    self.queue.push(writer::Job { records: Vec::new(), done: None });
+                }
             }
             None => self.queue.push(job),
         }

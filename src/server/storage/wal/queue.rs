@@ -12,13 +12,15 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Record;
-use super::writer::{Job, Writer};
+use super::writer::{Job, SpaceWait, Writer};
 
 /// Limits the time that one sync takes.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// How long records without a callback wait for a batch to join, and how many of them.
 const LAZY_MAX: Duration = Duration::from_millis(20);
 const LAZY_JOBS_MAX: usize = 64;
+/// The pause before a batch is written again to a full volume.
+const SPACE_RETRY: Duration = Duration::from_millis(200);
 
 pub(super) type OnPush = Box<dyn Fn() + Send + Sync>;
 
@@ -30,6 +32,7 @@ pub(super) struct Queue {
     writer: Arc<Mutex<Writer>>,
     /// Jobs that have been pushed but not written.
     waiting: Arc<AtomicUsize>,
+    pub(super) space_wait: Arc<SpaceWait>,
 }
 
 /// The receiving end.
@@ -39,16 +42,23 @@ pub struct Batcher {
     batch: Vec<Job>,
     writer: Arc<Mutex<Writer>>,
     waiting: Arc<AtomicUsize>,
+    space_wait: Arc<SpaceWait>,
 }
 
 impl Queue {
     /// Returns a queue that the caller empties. `on_push` is called for each job.
     pub(super) fn new(writer: Writer, on_push: Option<OnPush>) -> (Self, Batcher) {
         let (sender, jobs) = channel();
+        let space_wait = Arc::clone(&writer.space_wait);
         let (writer, waiting) = (Arc::new(Mutex::new(writer)), Arc::new(AtomicUsize::new(0)));
-        let batcher =
-            Batcher { jobs, batch: Vec::new(), writer: Arc::clone(&writer), waiting: Arc::clone(&waiting) };
-        (Self { sender: Some(sender), thread: None, on_push, writer, waiting }, batcher)
+        let batcher = Batcher {
+            jobs,
+            batch: Vec::new(),
+            writer: Arc::clone(&writer),
+            waiting: Arc::clone(&waiting),
+            space_wait: Arc::clone(&space_wait),
+        };
+        (Self { sender: Some(sender), thread: None, on_push, writer, waiting, space_wait }, batcher)
     }
 
     /// Returns a queue that a new thread empties.
@@ -81,6 +91,7 @@ impl Queue {
 
 impl Drop for Queue {
     fn drop(&mut self) {
+        self.space_wait.is_cancelled.store(true, Ordering::Release);
         drop(self.sender.take());
         if let Some(thread) = self.thread.take()
             && thread.thread().id() != std::thread::current().id()
@@ -94,6 +105,9 @@ impl Drop for Queue {
 impl Batcher {
     /// Moves queued jobs into the batch. Returns how long the batch may wait for more, or `None` if it is empty.
     pub fn collect(&mut self) -> Option<Duration> {
+        if self.is_waiting_for_space() {
+            return Some(SPACE_RETRY);
+        }
         let mut bytes: usize = self.batch.iter().map(Job::size_bytes).sum();
         while bytes < BATCH_BYTES_MAX
             && let Ok(job) = self.jobs.try_recv()
@@ -108,10 +122,14 @@ impl Batcher {
     /// Writes the collected jobs and runs their callbacks.
     pub fn write_batch(&mut self) {
         let count = self.batch.len();
-        if count > 0 {
+        if count > 0 || self.is_waiting_for_space() {
             self.writer.lock().write_jobs(std::mem::take(&mut self.batch));
             self.waiting.fetch_sub(count, Ordering::AcqRel);
         }
+    }
+
+    fn is_waiting_for_space(&self) -> bool {
+        self.space_wait.is_waiting.load(Ordering::Acquire)
     }
 
     /// Makes the writer assume that syncs take this long, instead of measuring them.
@@ -125,6 +143,11 @@ impl Batcher {
             let next = match self.collect() {
                 None => self.jobs.recv().map_err(|_| RecvTimeoutError::Disconnected),
                 Some(Duration::ZERO) => Err(RecvTimeoutError::Timeout),
+                Some(wait) if self.is_waiting_for_space() => {
+                    #[expect(clippy::disallowed_methods, reason = "no event reports free space")]
+                    std::thread::sleep(wait);
+                    Err(RecvTimeoutError::Timeout)
+                }
                 Some(wait) => self.jobs.recv_timeout(wait),
             };
             match next {

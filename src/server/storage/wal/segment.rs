@@ -171,6 +171,11 @@ impl Header {
         Some((content(head[4], payload)?, end.next_multiple_of(8)))
     }
 
+    /// Returns the size of the record that begins with `head`, with its padding. It is not verified.
+    pub(super) fn record_bytes(head: &[u8; 4]) -> u64 {
+        (RECORD_HEAD_BYTES as u64 + u64::from(u32::from_le_bytes(*head))).next_multiple_of(8)
+    }
+
     /// How far the log was durable before the batch that begins at `offset`; `None` where none begins.
     /// Looks at the kind first: this is asked at every eighth byte behind a hole.
     pub(super) fn decode_batch(self, bytes: &[u8], offset: u64) -> Option<Place> {

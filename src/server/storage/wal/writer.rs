@@ -1,10 +1,12 @@
 //! Writes batches of records to the WAL's segments, and creates and recycles the segments.
 //!
-//! A job's callback reports success only after its records are synced. After any error, every later job fails.
+//! A job's callback reports success only after its records are synced. After any error, every later job fails. The
+//! exception is a full volume under [`Options::waits_for_space`]: the jobs are then kept and written again.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -47,6 +49,14 @@ impl Job {
     }
 }
 
+/// Whether the writer waits for free space. Other threads read it without waiting for the disk.
+#[derive(Default)]
+pub(super) struct SpaceWait {
+    pub(super) is_waiting: AtomicBool,
+    /// The log is being closed, so a full volume is an error.
+    pub(super) is_cancelled: AtomicBool,
+}
+
 pub(super) struct Writer {
     fs: Arc<dyn Fs>,
     folder: PathBuf,
@@ -63,6 +73,11 @@ pub(super) struct Writer {
     simulated_sync: Option<Duration>,
     /// The error that stopped the log for good.
     failed: Option<(io::ErrorKind, String)>,
+    /// The last error came from a write that can be repeated when there is space.
+    is_out_of_space: bool,
+    /// The jobs that wait for space, in order.
+    postponed: Vec<Job>,
+    pub(super) space_wait: Arc<SpaceWait>,
 }
 
 /// The segment being written.
@@ -73,6 +88,8 @@ struct Current {
     filled: u64,
     /// What compression has saved.
     saved_bytes: u64,
+    /// Its end record is synced, but the next segment does not exist yet.
+    is_ended: bool,
 }
 
 /// The newest vote, commit hint and purge point among the records that have been written.
@@ -130,6 +147,9 @@ impl Writer {
             last_sync: Duration::MAX,
             simulated_sync: None,
             failed: None,
+            is_out_of_space: false,
+            postponed: Vec::new(),
+            space_wait: Arc::default(),
         };
         writer.index.lock().state().iter().for_each(|record| writer.written.note(record));
         writer.begin_segment()?;
@@ -142,16 +162,35 @@ impl Writer {
 
     /// Returns whether the last sync was quick, and the records need neither a new segment nor new blocks.
     pub(super) fn is_quick_for(&self, records: &[Record]) -> bool {
-        self.simulated_sync.unwrap_or(self.last_sync) <= QUICK_MAX && self.has_room_for(records)
+        self.simulated_sync.unwrap_or(self.last_sync) <= QUICK_MAX
+            && self.postponed.is_empty()
+            && self.has_room_for(records)
     }
 
-    /// Writes the jobs as one batch, and runs their callbacks.
-    pub(super) fn write_jobs(&mut self, jobs: Vec<Job>) {
-        if self.failed.is_none()
-            && let Err(error) = self.write(&jobs)
-        {
-            tracing::error!(error = %error, folder = %self.folder.display(), "write-ahead log failed");
-            self.failed = Some((error.kind(), error.to_string()));
+    /// Writes the postponed jobs and these as one batch, and runs their callbacks unless they are postponed.
+    pub(super) fn write_jobs(&mut self, mut jobs: Vec<Job>) {
+        let was_waiting = !self.postponed.is_empty();
+        jobs.splice(..0, self.postponed.drain(..));
+        let result = if self.failed.is_none() { self.write(&jobs) } else { Ok(()) };
+        let is_waiting = std::mem::take(&mut self.is_out_of_space)
+            && self.options.waits_for_space
+            && !self.space_wait.is_cancelled.load(Ordering::Acquire);
+        self.space_wait.is_waiting.store(is_waiting, Ordering::Release);
+        let folder = self.folder.display();
+        match result {
+            Err(error) if is_waiting => {
+                if !was_waiting {
+                    tracing::warn!(%error, %folder, "write-ahead log is waiting for free space");
+                }
+                self.postponed = jobs;
+                return;
+            }
+            Err(error) => {
+                tracing::error!(%error, %folder, "write-ahead log failed");
+                self.failed = Some((error.kind(), error.to_string()));
+            }
+            Ok(()) if was_waiting => tracing::info!(%folder, "write-ahead log has free space again"),
+            Ok(()) => {}
         }
         for done in jobs.into_iter().filter_map(|job| job.done) {
             done(match &self.failed {
@@ -162,14 +201,17 @@ impl Writer {
     }
 
     fn write(&mut self, jobs: &[Job]) -> io::Result<()> {
-        self.roll_if_full()?;
-        let find_values = self.index.lock().find_values;
+        let (find_values, damaged) = {
+            let index = self.index.lock();
+            (index.find_values, index.damage.as_ref().map(|(sequence, _)| *sequence))
+        };
+        self.roll_if_due(damaged)?;
         let current = self.current.as_mut().expect("a segment is open");
         let header = current.segment.header;
         let base = current.offset;
         let mut batch =
             Vec::with_capacity(jobs.iter().map(Job::size_bytes).sum::<usize>() + BATCH_HEAD_BYTES);
-        let mut places = Vec::new();
+        let (mut places, mut saved_bytes) = (Vec::new(), 0);
         header.push_batch(&mut batch, base, self.durable);
         for record in jobs.iter().flat_map(|job| &job.records) {
             let Record::Entry(entry) = record else {
@@ -181,11 +223,11 @@ impl Writer {
             current.segment.greatest = current.segment.greatest.max(Some(entry.index));
             let values = find_values.map(|find| find(&entry.payload)).unwrap_or_default();
             let packed = compression::pack(&entry.payload, values.iter().map(|value| &value[..]));
-            current.saved_bytes +=
-                packed.as_ref().map_or(0, |packed| entry.payload.len() - packed.len()) as u64;
+            saved_bytes += packed.as_ref().map_or(0, |packed| entry.payload.len() - packed.len()) as u64;
             header.push_entry(&mut batch, base, entry, packed.as_deref());
         }
         let took = self.append(&batch, self.ahead_bytes_max())?;
+        self.current.as_mut().expect("a segment is open").saved_bytes += saved_bytes;
         if let Some(on_write) = &self.options.on_write {
             on_write(batch.len() as u64, took);
         }
@@ -232,6 +274,7 @@ impl Writer {
             } else if let Some(spare) = self.spares.pop() {
                 self.fs.remove(&spare)?;
             } else if !self.options.ballast.as_ref().is_some_and(Ballast::release) {
+                self.is_out_of_space = true;
                 return Err(error);
             }
         }
@@ -272,6 +315,7 @@ impl Writer {
         }
         if let (Some(newest), Some(current)) = (index.segments.back_mut(), &self.current) {
             newest.greatest = current.segment.greatest;
+            index.written = Place { sequence: current.segment.header.sequence, offset: current.offset };
         }
         index.trim_payloads();
         let mut gone = Vec::new();
@@ -283,12 +327,27 @@ impl Writer {
                 gone.extend(index.segments.pop_front());
             }
         }
+        let damaged = index.damage.as_ref().map(|(sequence, _)| *sequence);
         drop(index);
-        gone.iter().try_for_each(|segment| self.retire(segment.header.sequence))
+        for sequence in gone.iter().map(|segment| segment.header.sequence) {
+            self.retire(sequence, Some(sequence) <= damaged)?;
+        }
+        if !gone.is_empty() {
+            let mut index = self.index.lock();
+            let oldest = index.segments.front().map_or(0, |segment| segment.header.sequence);
+            index.damage.take_if(|(sequence, _)| *sequence < oldest);
+        }
+        Ok(())
     }
 
-    fn retire(&mut self, sequence: u64) -> io::Result<()> {
+    fn retire(&mut self, sequence: u64, may_be_damaged: bool) -> io::Result<()> {
         let path = self.folder.join(file_name(sequence));
+        if may_be_damaged {
+            return match self.fs.remove(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                _ => self.fs.sync_folder(&self.folder),
+            };
+        }
         let ample_bytes = AMPLE_SEGMENTS * self.options.segment_bytes;
         let is_ample = self.fs.space(&self.folder).is_ok_and(|space| space.free >= ample_bytes);
         let spares_max = if is_ample { SPARES_MAX } else { SPARES_MAX_IF_SHORT };
@@ -303,17 +362,21 @@ impl Writer {
         self.fs.sync_folder(&self.folder)
     }
 
-    fn roll_if_full(&mut self) -> io::Result<()> {
-        let full = self.current.as_ref().is_some_and(|current| current.is_full(&self.options));
-        if !full {
+    /// Begins the next segment if the open one is full, or its sequence is at most `damaged`.
+    fn roll_if_due(&mut self, damaged: Option<u64>) -> io::Result<()> {
+        let current = self.current.as_ref().expect("a segment is open");
+        let header = current.segment.header;
+        if !current.is_full(&self.options) && Some(header.sequence) > damaged {
             return Ok(());
         }
-        let current = self.current.as_mut().expect("it is full, so it is there");
-        let mut end = Vec::new();
-        current.segment.header.push_batch(&mut end, current.offset, self.durable);
-        current.segment.header.push_end(&mut end, current.offset);
-        self.append(&end, 1)?;
-        self.sync()?;
+        if !current.is_ended {
+            let mut end = Vec::new();
+            header.push_batch(&mut end, current.offset, self.durable);
+            header.push_end(&mut end, current.offset);
+            self.append(&end, 1)?;
+            self.sync()?;
+            self.current.as_mut().expect("a segment is open").is_ended = true;
+        }
         self.begin_segment()
     }
 
@@ -329,8 +392,13 @@ impl Writer {
         let mut start = header.encode().to_vec();
         header.push_batch(&mut start, 0, self.durable);
         self.written.records().for_each(|record| header.push_record(&mut start, 0, record));
-        let mut current =
-            Current { segment: segment.clone(), offset: start.len() as u64, filled, saved_bytes: 0 };
+        let mut current = Current {
+            segment: segment.clone(),
+            offset: start.len() as u64,
+            filled,
+            saved_bytes: 0,
+            is_ended: false,
+        };
         self.retry_if_full(self.ahead_bytes_max(), |_, ahead_bytes| {
             current.fill(current.offset, ahead_bytes)?;
             segment.file.write_at(&start, 0)
@@ -341,7 +409,9 @@ impl Writer {
         self.next_sequence += 1;
         self.durable = Place { sequence: header.sequence, offset: current.offset };
         self.current = Some(current);
-        self.index.lock().segments.push_back(segment);
+        let mut index = self.index.lock();
+        index.segments.push_back(segment);
+        index.written = self.durable;
         tracing::debug!(segment = %path.display(), "created WAL segment");
         Ok(())
     }
@@ -362,7 +432,7 @@ impl Writer {
 impl Current {
     /// Counts the plain size, because a restart decompresses whole segments, including their purged entries.
     fn is_full(&self, options: &Options) -> bool {
-        self.offset + self.saved_bytes >= options.segment_bytes
+        self.is_ended || self.offset + self.saved_bytes >= options.segment_bytes
     }
 
     /// Gives the file blocks up to `end` and some way beyond.

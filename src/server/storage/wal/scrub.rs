@@ -1,0 +1,125 @@
+//! Finds damage in the files of an open log, and removes those files.
+//!
+//! The next start would refuse a damaged log. While the log is open, its vote and positions are in memory, and each new
+//! segment begins with them. So the repair is to move on to a new segment, and to purge the entries of the old ones once
+//! a checkpoint covers them.
+
+use std::io::{self, ErrorKind};
+
+use super::segment::{Content, HEADER_BYTES, Header, Place};
+use super::writer::file_name;
+use super::{Record, Wal};
+use crate::fs::File;
+
+/// The next record to verify. The default is the start of a pass.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ScrubCursor(Place);
+
+/// Damage that has not been removed yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    pub description: String,
+    /// The entries up to this index must be purged.
+    pub through: Option<u64>,
+}
+
+impl Wal {
+    /// Verifies about `bytes_max` of one segment, and returns how much it read. Returns `None` at the end of a pass.
+    #[doc(hidden)]
+    pub fn scrub(&self, ScrubCursor(cursor): &mut ScrubCursor, bytes_max: u64) -> Option<u64> {
+        let (header, written) = {
+            let index = self.index.lock();
+            let next = index.segments.iter().find(|segment| segment.header.sequence >= cursor.sequence)?;
+            (next.header, index.written)
+        };
+        let sequence = header.sequence;
+        let start = if sequence == cursor.sequence { cursor.offset } else { 0 };
+        let path = self.directory.join(file_name(sequence));
+        // A direct read would make the writer wait.
+        let (file, limit) = match sequence == written.sequence {
+            true => (self.fs.open(&path), written.offset),
+            false => (self.fs.open_uncached(&path), u64::MAX),
+        };
+        let until = limit.min(start.saturating_add(bytes_max));
+        let result = match file {
+            Ok(file) => verify(&*file, header, start, until),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(error),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot open a WAL segment to verify it");
+                Ok((start, true))
+            }
+        };
+        let (end, is_ended) = result.unwrap_or_else(|error| {
+            self.mark_damaged(sequence, format!("WAL segment {}: {error}", path.display()));
+            (start, true)
+        });
+        *cursor = match is_ended || end >= limit {
+            true => Place { sequence: sequence + 1, offset: 0 },
+            false => Place { sequence, offset: end },
+        };
+        Some(end - start)
+    }
+
+    /// Records that an entry could not be read. All of today's segments then count as damaged.
+    #[doc(hidden)]
+    pub fn report_damage(&self, error: &io::Error) {
+        let newest = {
+            let index = self.index.lock();
+            index.damage.is_none().then_some(index.written.sequence)
+        };
+        if let Some(newest) = newest {
+            self.mark_damaged(newest, format!("WAL in {}: {error}", self.directory.display()));
+        }
+    }
+
+    fn mark_damaged(&self, sequence: u64, description: String) {
+        let mut index = self.index.lock();
+        // The segment may have been purged and reused while it was read.
+        if index.segment(sequence).is_some() {
+            let (newest, _) = index.damage.get_or_insert((sequence, description));
+            *newest = sequence.max(*newest);
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<Damage> {
+        let index = self.index.lock();
+        let (sequence, description) = index.damage.clone()?;
+        let damaged = index.segments.iter().take_while(|segment| segment.header.sequence <= sequence);
+        Some(Damage { description, through: damaged.filter_map(|segment| segment.greatest).max() })
+    }
+
+    /// Moves on from a damaged segment, and deletes the damaged ones whose entries are purged. Does not wait.
+    #[doc(hidden)]
+    pub fn discard_damaged(&self) {
+        let state = self.index.lock().state();
+        // Repeating the purge point changes nothing, even if a later one is written first.
+        let purged = state.into_iter().filter(|record| matches!(record, Record::Purged { .. }));
+        self.enqueue(purged.collect(), None, false);
+    }
+}
+
+/// Verifies the records that begin before `until`. Returns where they end, and whether the segment ends there.
+fn verify(file: &dyn File, header: Header, start: u64, until: u64) -> io::Result<(u64, bool)> {
+    let damaged =
+        |offset| io::Error::new(ErrorKind::InvalidData, format!("checksum mismatch at byte {offset}"));
+    let size = file.size_bytes()?;
+    let read = |offset: u64, len: u64| {
+        let mut bytes = vec![0; len.min(size.saturating_sub(offset)) as usize];
+        file.read_at(&mut bytes, offset).map(|_| bytes)
+    };
+    if start == 0 && Header::decode(&read(0, HEADER_BYTES)?) != Some(header) {
+        return Err(damaged(0));
+    }
+    let mut offset = start.max(HEADER_BYTES);
+    while offset < until {
+        let len = read(offset, 4)?.first_chunk().map_or(0, Header::record_bytes);
+        let (content, taken) =
+            header.decode_record(&read(offset, len)?, offset).ok_or_else(|| damaged(offset))?;
+        offset += taken as u64;
+        if content == Content::End {
+            return Ok((offset, true));
+        }
+    }
+    Ok((offset, false))
+}
