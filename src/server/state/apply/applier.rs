@@ -19,7 +19,7 @@ use super::proposals::Proposals;
 use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
-use crate::mvcc::{Event, IsAwaited, LeaseChange, SOON_DONE_KEYS, WriteTxn};
+use crate::mvcc::{Event, IsAwaited, KeyRange, LeaseChange, SOON_DONE_KEYS, WriteTxn};
 use crate::standby::{self, Import, Mode, Phase, Refusal, Step};
 
 /// A command is long if it copies more users and roles than this, or checks more lease keys.
@@ -89,6 +89,20 @@ impl Applier {
             Command::DeleteRange(op) => op.prev_kv && is_awaited(),
             Command::Txn(op) => self.state.store().txn_reads_values(op, is_awaited),
             _ => false,
+        }
+    }
+
+    /// Returns whether the stored values that a command needs can be read. May wait for the disk.
+    #[doc(hidden)]
+    pub fn can_read_values(&self, command: &Command, is_awaited: IsAwaited<'_>) -> bool {
+        let store = self.state.store();
+        match command.without_identity() {
+            Command::Put(op) if op.reads_value(is_awaited) => {
+                store.can_read_range(&KeyRange::One(op.key.clone()))
+            }
+            Command::DeleteRange(op) if op.prev_kv && is_awaited() => store.can_read_range(&op.range),
+            Command::Txn(op) => store.can_read_txn(op, is_awaited),
+            _ => true,
         }
     }
 
@@ -238,11 +252,15 @@ impl Applier {
                 Ok(done)
             }
             Command::RaiseAlarm(alarm) => {
-                Ok(self.alter(|cluster| Outcome::Alarms(cluster.alarms.raise(alarm))))
+                Ok(self.alter(|cluster| Outcome::Alarms(cluster.raise_alarm(alarm))))
             }
             Command::ClearAlarm { member, kind } => {
-                Ok(self.alter(|cluster| Outcome::Alarms(cluster.alarms.clear(member, kind))))
+                Ok(self.alter(|cluster| Outcome::Alarms(cluster.clear_alarm(member, kind))))
             }
+            Command::SetShortage { member, cause } => Ok(self.alter(|cluster| {
+                cluster.set_shortage(member, cause);
+                Outcome::Applied
+            })),
             Command::Publish { member, name, client_urls } => {
                 self.change_members(|list| list.publish(member, name, client_urls))
             }
@@ -312,7 +330,7 @@ impl Applier {
             if has_begun {
                 // The data that filled the disk is gone. A member that is still full raises its alarm again.
                 for alarm in cluster.alarms.to_vec() {
-                    cluster.alarms.clear(alarm.member, Some(AlarmKind::NoSpace));
+                    cluster.clear_alarm(alarm.member, Some(AlarmKind::NoSpace));
                 }
             }
             cluster.import = Some(import.clone());
@@ -370,6 +388,7 @@ impl Applier {
         change(&mut members)?;
         Ok(self.alter(|cluster| {
             cluster.members = Arc::new(members);
+            cluster.end_shortages_of_removed();
             Outcome::Members(cluster.members.to_vec())
         }))
     }

@@ -9,7 +9,8 @@
 //! 1 position   u64 applied index, u64 its term, i64 revision, i64 compacted revision,
 //!              u64 number of hashes, each: u32 hash, i64 compacted revision, i64 hashed revision
 //! 2 cluster    JSON: {"members":{"members":[..],"removed":[..],"changed_at":n},"alarms":[..],"version":".."},
-//!              "import" if one has begun (`standby::Import`), and since version 3 "history" (`apply::history`)
+//!              "import" if one has begun (`standby::Import`), since version 3 "history" (`apply::history`), and
+//!              since version 4 "alarm_causes" (`apply::alarms`)
 //! 3 proposals  u64 number of origins, each: u64 member, u64 number of runs, each: u64 highest sequence,
 //!              256 times u64 bits of applied sequences (`apply::proposals`)
 //! 4 records    a piece of the revision log: whole records in order (`mvcc::record`)
@@ -30,6 +31,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use kvorum_core::feature::FeatureLevel;
+use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 use kvorum_storage::compression;
 use kvorum_storage::segments::Segments;
@@ -170,6 +172,12 @@ impl Checkpoint {
     /// If the first sections are damaged or come from a later release.
     pub fn read_feature_level(from: &mut dyn Read) -> Result<FeatureLevel, RestoreError> {
         Input { from }.read_head().map(|(_, cluster)| cluster.feature_level)
+    }
+
+    /// Returns the member list in the front of a damaged checkpoint file, if the sections up to it are intact.
+    pub(crate) fn salvage_members(front: &[u8]) -> Option<Vec<Member>> {
+        let start = front.windows(MAGIC.len()).position(|window| window == MAGIC)?;
+        Some(Input { from: &mut &front[start..] }.read_head().ok()?.1.members.to_vec())
     }
 
     fn encode_position(&self) -> Vec<u8> {

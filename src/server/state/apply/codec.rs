@@ -13,6 +13,7 @@ use kvorum_proto::command::{self as proto, envelope};
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use prost::Message;
 
+use super::alarms::AlarmCause;
 use super::command::{Command, DecodeError, Envelope, ProposalId};
 use crate::lease::LeaseCommand;
 use crate::mvcc::{
@@ -103,6 +104,10 @@ fn to_proto(command: &Command) -> envelope::Command {
         Command::BumpRevision { by } => envelope::Command::BumpRevision(*by),
         Command::RaiseFeatureLevel(level) => envelope::Command::RaiseFeatureLevel(level.0),
         Command::AssignHistory(id) => envelope::Command::AssignHistory(id.get()),
+        Command::SetShortage { member, cause } => envelope::Command::Shortage(proto::Shortage {
+            member: member.0,
+            cause: cause.map_or(0, |cause| cause as u32),
+        }),
         Command::Lease(command) => lease_to_proto(command),
         Command::Auth(command) => {
             envelope::Command::Auth(proto::AuthChange { auth_command: Some((**command).clone()) })
@@ -162,6 +167,13 @@ fn from_proto(command: envelope::Command) -> Result<Command, DecodeError> {
         envelope::Command::AssignHistory(id) => {
             Command::AssignHistory(id.try_into().map_err(|_| missing("history ID"))?)
         }
+        envelope::Command::Shortage(proto::Shortage { member, cause }) => Command::SetShortage {
+            member: MemberId(member),
+            cause: match cause {
+                0 => None,
+                _ => Some(AlarmCause::from_number(cause).ok_or_else(|| unknown("alarm cause", cause))?),
+            },
+        },
         envelope::Command::Auth(change) => {
             Command::Auth(Box::new(change.auth_command.ok_or_else(|| missing("auth command"))?))
         }

@@ -9,6 +9,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{MemberId, Revision};
 
+use super::alarms::AlarmCause;
 use super::history::History;
 use crate::auth::{self, AuthCommand, Identity};
 use crate::lease::LeaseCommand;
@@ -65,6 +66,12 @@ pub enum Command {
     /// Sets the history ID, unless the cluster already has one.
     #[doc(hidden)]
     AssignHistory(NonZeroU64),
+    /// Raises a member's NOSPACE alarm with a cause, or ends such an alarm.
+    #[doc(hidden)]
+    SetShortage {
+        member: MemberId,
+        cause: Option<AlarmCause>,
+    },
     /// A client's command, which is applied only if the user still has permission. It cannot be nested.
     AsUser {
         identity: Identity,
@@ -80,7 +87,7 @@ impl Command {
             Command::DeleteRange(_) => "DeleteRange",
             Command::Txn(_) => "Txn",
             Command::Compact { .. } => "Compaction",
-            Command::RaiseAlarm(_) | Command::ClearAlarm { .. } => "Alarm",
+            Command::RaiseAlarm(_) | Command::ClearAlarm { .. } | Command::SetShortage { .. } => "Alarm",
             Command::Publish { .. } | Command::UpdateMember { .. } => "ClusterMemberAttrSet",
             Command::SetClusterVersion(_) => "ClusterVersionSet",
             Command::BumpRevision { .. } => "BumpRevision",
@@ -140,6 +147,7 @@ impl Command {
             Command::Lease(_) | Command::Auth(_) => FeatureLevel(1),
             Command::Standby(step) => step.feature_level(),
             Command::AssignHistory(_) => History::FEATURE_LEVEL,
+            Command::SetShortage { .. } => AlarmCause::FEATURE_LEVEL,
             Command::AsUser { command, .. } => command.feature_level().max(FeatureLevel(1)),
         }
     }

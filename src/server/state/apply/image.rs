@@ -50,7 +50,7 @@ impl Checkpoint {
     }
 
     pub fn alarms(&self) -> Vec<Alarm> {
-        self.cluster.alarms.to_vec()
+        self.cluster.lasting_alarms()
     }
 
     pub fn members(&self) -> &Members {

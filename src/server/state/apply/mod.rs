@@ -1,6 +1,7 @@
 //! The replicated state machine: commands in, outcomes and events out.
 //! Pure: no clock, no randomness, the same on every member.
 
+mod alarms;
 mod command;
 #[doc(hidden)]
 pub mod codec;
@@ -12,6 +13,8 @@ mod checkpoint;
 mod history;
 mod image;
 
+#[doc(hidden)]
+pub use alarms::AlarmCause;
 pub use applier::{Applied, Applier};
 pub(crate) use checkpoint::Restored;
 pub use checkpoint::{Checkpoint, RestoreError};

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::{Alarm, Alarms, Members};
-use kvorum_core::types::{LeaseId, LogIndex, Term};
+use kvorum_core::types::{LeaseId, LogIndex, MemberId, Term};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::alarms::AlarmCause;
 use super::history::History;
 use crate::auth::{AuthStore, Enforcement, Sessions};
 use crate::lease::LeaseTable;
@@ -26,6 +27,9 @@ pub(super) struct Cluster {
     #[serde(serialize_with = "write_members", deserialize_with = "read_members")]
     pub(super) members: Arc<Members>,
     pub(super) alarms: Alarms,
+    /// Of the NOSPACE alarms that end by themselves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) alarm_causes: Vec<(MemberId, AlarmCause)>,
     pub(super) version: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) import: Option<Import>,
@@ -143,6 +147,12 @@ impl State {
     /// The alarms that are on, in order of member.
     pub fn alarms(&self) -> Vec<Alarm> {
         self.shared.cluster.load().alarms.to_vec()
+    }
+
+    /// Returns the causes of the NOSPACE alarms that end by themselves.
+    #[doc(hidden)]
+    pub fn alarm_causes(&self) -> Vec<(MemberId, AlarmCause)> {
+        self.shared.cluster.load().alarm_causes.clone()
     }
 
     /// The version that all members speak, such as "3.7.0"; None until it was first agreed on.

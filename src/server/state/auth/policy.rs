@@ -162,6 +162,7 @@ fn is_internal(command: &Command) -> bool {
         Command::Compact { .. }
         | Command::RaiseAlarm(_)
         | Command::ClearAlarm { .. }
+        | Command::SetShortage { .. }
         | Command::Publish { .. }
         | Command::UpdateMember { .. }
         | Command::SetClusterVersion(_)

@@ -12,6 +12,7 @@
 //! WAL stay authoritative until that save renames its file.
 
 mod reclaim;
+mod repair;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -25,6 +26,8 @@ use kvorum_storage::segments::Segments;
 use kvorum_storage::{Checkpoints, UnsupportedVersion, checkpoint_stream};
 use parking_lot::Mutex;
 pub use reclaim::Reclaim;
+#[doc(hidden)]
+pub use repair::{DamagedSegment, REPAIR_FEATURE_LEVEL, replace_checkpoint, salvage_members};
 #[doc(hidden)]
 pub use verify::load_copy;
 pub use verify::{newest_intact, verify};

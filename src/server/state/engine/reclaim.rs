@@ -147,7 +147,7 @@ fn wasteful_chunks(usage: &BTreeMap<u64, SegmentUsage>, scope: Reclaim) -> Vec<C
 }
 
 /// Returns the first chunks, until they have `live_bytes_max` or too many heads.
-fn one_step(chunks: &[ChunkUsage], live_bytes_max: u64) -> Vec<ChunkUsage> {
+pub(super) fn one_step(chunks: &[ChunkUsage], live_bytes_max: u64) -> Vec<ChunkUsage> {
     let (mut live_bytes, mut head_bytes) = (0, 0);
     let fits = |chunk: &ChunkUsage| {
         let fits = live_bytes < live_bytes_max && head_bytes < STEP_HEAD_BYTES_MAX;

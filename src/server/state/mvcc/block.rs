@@ -53,6 +53,10 @@ impl ValueRef {
         self.offset as usize..self.offset as usize + self.len as usize
     }
 
+    pub(super) fn checksum(self) -> u32 {
+        self.checksum
+    }
+
     /// Continues a CRC-32C over the value without reading it.
     ///
     /// A CRC is linear, so the result is the value's own checksum, XOR the earlier one shifted by as many zeros. With
@@ -168,6 +172,12 @@ impl Block {
             Storage::Memory { data, start } => Values(Source::Memory { data, start }),
             Storage::Disk(extent) => Values(Source::Disk(extent.read_values(range, may_block)?)),
         })
+    }
+
+    /// Reads one value. May wait for the disk.
+    pub(super) fn read_value(&self, head: &Record<'_>) -> io::Result<Bytes> {
+        let reference = ValueRef::of(head);
+        self.read(reference.range(), true)?.get(reference)
     }
 
     pub(super) fn read_all(&self) -> io::Result<Values> {

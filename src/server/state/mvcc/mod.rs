@@ -19,6 +19,8 @@ mod events;
 mod hash;
 mod compaction;
 mod rewrite;
+mod repair;
+mod precheck;
 mod frozen;
 mod manifest;
 mod rebuilt;
@@ -49,6 +51,9 @@ pub use prefixes::{PREFIX_BYTES_MAX, PrefixSize, PrefixSizes};
 #[doc(hidden)]
 pub use range::PlannedRange;
 pub(crate) use rebuilt::Rebuilt;
+pub(crate) use repair::list_values;
+#[doc(hidden)]
+pub use repair::{FoundRecords, RecordId, Records};
 pub(crate) use rewrite::{ChunkUsage, SegmentUsage};
 pub(crate) use store::WriteError;
 pub use store::{Error, Store};

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use bytes::Bytes;
 use kvorum_storage::segments::Segments;
 
 use super::block::{Block, BlockBuilder, ValueRef};
 use super::log::{Garbage, Location, SharedChunk};
+use super::record::Record;
 use super::store::{Space, Store};
 
 /// Chunks that are examined under one hold of the lock.
@@ -107,22 +109,31 @@ impl Store {
             garbage.bytes == block.len() || (2 * garbage.bytes >= block.len() && block.extent().is_none())
         });
         if is_sparse {
-            // A failed read has been recorded as a fault, which stops the member.
+            // It reads no segment, so it cannot fail.
             let _ = self.rewrite(number, None);
         }
     }
 
     /// The caller holds the trimming lock, so no record dies or moves meanwhile.
     fn rewrite(&self, number: u64, to: Option<&Segments>) -> io::Result<()> {
-        let Some(SharedChunk { block: old, dead }) = self.read().log.share_one(number) else { return Ok(()) };
+        let Some(chunk) = self.read().log.share_one(number) else { return Ok(()) };
+        let has_live = chunk.block.live_heads(&chunk.dead).next().is_some();
+        let values = if has_live { chunk.block.read_all() } else { chunk.block.read(0..0, true) }?;
+        self.rewrite_with(number, &chunk, to, |head| values.get(ValueRef::of(head)))
+    }
+
+    /// Replaces a chunk by its live records, with the values that `value_of` returns. The caller is trimming.
+    pub(super) fn rewrite_with(
+        &self,
+        number: u64,
+        SharedChunk { block: old, dead }: &SharedChunk,
+        to: Option<&Segments>,
+        mut value_of: impl FnMut(&Record<'_>) -> io::Result<Bytes>,
+    ) -> io::Result<()> {
         let (mut builder, mut moved) = (BlockBuilder::default(), Vec::new());
-        let mut live = old.live_heads(&dead).peekable();
-        if live.peek().is_some() {
-            let values = old.read_all()?;
-            for (offset, head) in live {
-                let value = values.get(ValueRef::of(&head))?;
-                moved.push((offset, builder.push(&value, |value, out| head.encode_with_value(value, out))));
-            }
+        for (offset, head) in old.live_heads(dead) {
+            let value = value_of(&head)?;
+            moved.push((offset, builder.push(&value, |value, out| head.encode_with_value(value, out))));
         }
         let block = builder.build(self.read().log.may_compress);
         if let Some(segments) = to.filter(|_| !moved.is_empty()) {

@@ -38,7 +38,7 @@ pub enum Error {
     Compacted,
     #[error("required revision is a future revision")]
     FutureRevision,
-    /// A value is corrupt or unreadable on this member, which is about to stop.
+    /// A value is corrupt or unreadable on this member, which will repair it or stop.
     #[error("cannot read a value from this member's disk")]
     Storage,
 }

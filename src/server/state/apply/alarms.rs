@@ -1,0 +1,143 @@
+//! The causes of NOSPACE alarms.
+//!
+//! An alarm without a cause behaves as in etcd: it stays until a client disarms it. That is the alarm of the space
+//! quota, and the one that a client raises. An alarm with a cause ends when the shortage does, or when its member is
+//! removed. It never replaces an alarm without a cause.
+
+use kvorum_core::feature::FeatureLevel;
+use kvorum_core::membership::{Alarm, AlarmKind};
+use kvorum_core::types::MemberId;
+use serde::{Deserialize, Serialize};
+
+use super::state::Cluster;
+
+/// The resource that a member lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AlarmCause {
+    /// The member's own data has filled its volume.
+    Disk = 1,
+    Memory = 2,
+    /// Another program has filled the member's volume, and too few other voters have space.
+    FilledVolumes = 3,
+}
+
+impl AlarmCause {
+    /// The level from which alarms have causes.
+    pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(3);
+
+    pub(super) fn from_number(number: u32) -> Option<Self> {
+        [Self::Disk, Self::Memory, Self::FilledVolumes].into_iter().find(|cause| *cause as u32 == number)
+    }
+}
+
+impl Cluster {
+    pub(super) fn raise_alarm(&mut self, alarm: Alarm) -> Vec<Alarm> {
+        if alarm.kind == AlarmKind::NoSpace {
+            self.take_cause(alarm.member);
+        }
+        self.alarms.raise(alarm)
+    }
+
+    pub(super) fn clear_alarm(&mut self, member: MemberId, kind: Option<AlarmKind>) -> Vec<Alarm> {
+        if kind == Some(AlarmKind::NoSpace) {
+            self.take_cause(member);
+        }
+        self.alarms.clear(member, kind)
+    }
+
+    /// Raises the member's alarm with a cause, or clears it if `cause` is `None`.
+    pub(super) fn set_shortage(&mut self, member: MemberId, cause: Option<AlarmCause>) {
+        let alarm = Alarm { member, kind: AlarmKind::NoSpace };
+        if self.take_cause(member) {
+            self.alarms.clear(member, Some(alarm.kind));
+        }
+        let may_raise = self.feature_level >= AlarmCause::FEATURE_LEVEL
+            && self.members.get(member).is_some()
+            && !self.alarms.to_vec().contains(&alarm);
+        if let Some(cause) = cause.filter(|_| may_raise) {
+            self.alarms.raise(alarm);
+            self.alarm_causes.push((member, cause));
+        }
+    }
+
+    /// Ends the shortages of former members.
+    pub(super) fn end_shortages_of_removed(&mut self) {
+        for (member, _) in self.alarm_causes.clone() {
+            if self.members.get(member).is_none() {
+                self.set_shortage(member, None);
+            }
+        }
+    }
+
+    /// Returns the alarms that only a client can disarm.
+    pub(super) fn lasting_alarms(&self) -> Vec<Alarm> {
+        let has_cause = |alarm: &Alarm| {
+            alarm.kind == AlarmKind::NoSpace && self.alarm_causes.iter().any(|(id, _)| *id == alarm.member)
+        };
+        self.alarms.to_vec().into_iter().filter(|alarm| !has_cause(alarm)).collect()
+    }
+
+    /// Returns whether the member's alarm had a cause.
+    fn take_cause(&mut self, member: MemberId) -> bool {
+        self.alarm_causes.extract_if(.., |(id, _)| *id == member).count() > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kvorum_core::membership::{Member, Members};
+    use kvorum_core::types::LogIndex;
+
+    use super::*;
+
+    const ALARM: Alarm = Alarm { member: MemberId(1), kind: AlarmKind::NoSpace };
+
+    fn members(ids: &[u64]) -> Arc<Members> {
+        let mut members = Members::default();
+        members.replace(
+            LogIndex(1),
+            ids.iter().map(|id| Member { id: MemberId(*id), ..Member::default() }).collect(),
+        );
+        Arc::new(members)
+    }
+
+    fn cluster() -> Cluster {
+        Cluster { members: members(&[1, 2]), feature_level: AlarmCause::FEATURE_LEVEL, ..Cluster::default() }
+    }
+
+    #[test]
+    fn an_alarm_with_a_cause_ends_with_the_shortage_or_the_member() {
+        let mut short = cluster();
+        short.set_shortage(ALARM.member, Some(AlarmCause::Disk));
+        assert_eq!((short.alarms.to_vec(), short.lasting_alarms()), (vec![ALARM], vec![]));
+        let (mut ended, mut disarmed) = (short.clone(), short.clone());
+        ended.set_shortage(ALARM.member, None);
+        disarmed.clear_alarm(ALARM.member, Some(ALARM.kind));
+        assert_eq!([ended, disarmed], [cluster(), cluster()]);
+
+        short.members = members(&[2]);
+        short.end_shortages_of_removed();
+        short.set_shortage(ALARM.member, Some(AlarmCause::Disk));
+        assert_eq!((short.alarms.to_vec(), short.alarm_causes), (vec![], vec![]));
+    }
+
+    #[test]
+    fn an_alarm_of_the_quota_or_a_client_stays_whichever_came_first() {
+        for is_first in [true, false] {
+            let mut cluster = cluster();
+            if is_first {
+                cluster.raise_alarm(ALARM);
+            }
+            cluster.set_shortage(ALARM.member, Some(AlarmCause::Memory));
+            if !is_first {
+                cluster.raise_alarm(ALARM);
+            }
+            cluster.set_shortage(ALARM.member, None);
+            cluster.members = members(&[2]);
+            cluster.end_shortages_of_removed();
+            assert_eq!(cluster.lasting_alarms(), [ALARM]);
+        }
+    }
+}
