@@ -38,6 +38,9 @@ pub enum Error {
     TimeoutLeaderTransfer,
     #[error("server stopped")]
     Stopped,
+    /// The request had no effect.
+    #[error("member has stepped aside because its volume is full; use another member")]
+    SteppedAside,
     #[error(
         "{what} needs cluster feature level {needed}, but the cluster is at level {current}; upgrade every member \
          and remove --kvorum-max-feature-level or spec.featureLevel"
@@ -45,7 +48,7 @@ pub enum Error {
     FeatureLevelTooLow { what: &'static str, needed: FeatureLevel, current: FeatureLevel },
     #[error(
         "memory limit reached: keys, history and leases take {used} bytes, and the limit allows {allowed}; raise the \
-         memory limit, or delete keys and compact; then disarm the NOSPACE alarm"
+         memory limit, or delete keys and compact"
     )]
     MemoryExceeded { used: u64, allowed: u64 },
     #[error(

@@ -33,6 +33,7 @@ use crate::pending::applied::AppliedIndex;
 use crate::pending::proposals::{Proposals, Proposed};
 use crate::pending::reads::Reads;
 use crate::recovery::position;
+use crate::repair::report::{Damaged, RepairReport, RepairStatus};
 use crate::requests::admission::Admission;
 use crate::requests::write_check::WriteCheck;
 use crate::timing::Timing;
@@ -72,6 +73,7 @@ pub(crate) struct Parts {
     pub admission: Arc<Admission>,
     pub write_check: WriteCheck,
     pub leases: Arc<LeaseClient>,
+    pub repairs: Arc<RepairReport>,
 }
 
 impl Handle {
@@ -149,6 +151,7 @@ impl Handle {
     /// # Errors
     /// [`Error::Timeout`] if no leader is confirmed in time, or [`Error::TimeoutWaitApplied`].
     pub async fn read_index(&self) -> Result<(), Error> {
+        self.parts.admission.require_progress()?;
         self.parts.reads.wait().await
     }
 
@@ -246,6 +249,30 @@ impl Handle {
     /// accepts no more entries and must stop serving.
     pub async fn diverged(&self) -> String {
         self.parts.exit.diverged.wait().await.clone()
+    }
+
+    /// Resolves with the reason if another process runs as this member at its registered address. This one must stop,
+    /// and its data directory must never be started in this epoch again.
+    #[doc(hidden)]
+    pub async fn copied(&self) -> String {
+        self.parts.exit.copied.wait().await.clone()
+    }
+
+    #[doc(hidden)]
+    pub fn repair_status(&self) -> RepairStatus {
+        self.parts.repairs.status()
+    }
+
+    /// Counts the repair that a [`crate::CheckpointFetch`] made before this start.
+    #[doc(hidden)]
+    pub fn record_fetched_checkpoint(&self, damage: &str) {
+        self.parts.repairs.record(Damaged::Checkpoint, damage.to_owned());
+    }
+
+    /// Returns whether another program has filled this member's volume, and the other voters continue without it.
+    #[doc(hidden)]
+    pub fn has_stepped_aside(&self) -> bool {
+        self.parts.admission.fitness.get().has_stepped_aside
     }
 
     /// Resolves when this member cannot continue, for example after a failed WAL sync. The process must then exit.

@@ -28,6 +28,7 @@ mod node;
 mod peer_server;
 mod pending;
 mod recovery;
+mod repair;
 mod replication;
 mod requests;
 mod resources;
@@ -65,7 +66,11 @@ pub use self::recovery::restore::{
 };
 #[doc(hidden)]
 pub use self::recovery::stopped::StoppedLog;
+#[doc(hidden)]
+pub use self::repair::report::RepairStatus;
 pub use self::resources::capacity::Resources;
+#[doc(hidden)]
+pub use self::start::fetch::CheckpointFetch;
 pub use self::start::options::Start;
 pub use self::start::start;
 #[doc(hidden)]

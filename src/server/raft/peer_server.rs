@@ -1,5 +1,5 @@
 //! Serves the connections that peers open, one task each. It passes every link and request to the part that owns it,
-//! and closes a peer's connections when that peer is removed.
+//! and closes a peer's connections when that peer is removed or turns out to be a copy.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use kvorum_core::clock::WallClock;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::State;
+use kvorum_telemetry::metrics::PeerMetrics;
 use tokio::sync::watch;
 
 use crate::election::failover::Failover;
@@ -20,13 +21,15 @@ use crate::host::PeerStream;
 use crate::lease::leader::LeaseLeader;
 use crate::log::Raft;
 use crate::membership::change::MembershipChanges;
+use crate::node::fitness::FitnessCell;
+use crate::repair::source::RepairSource;
 use crate::replication::follower::Follower;
 use crate::replication::snapshot::SnapshotReceiver;
 use crate::requests::forwarded::ForwardReceiver;
 use crate::requests::read_index::ReadIndex;
 use crate::transport::accept::{Accepted, Acceptor};
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Link, Reply, Request};
+use crate::transport::message::{Hello, Link, PeerFitness, Reply, Request};
 use crate::types::StoredMembership;
 
 /// The maximum number of concurrent control requests from one peer.
@@ -39,6 +42,7 @@ pub(crate) struct PeerServer {
     pub follower: Arc<Follower>,
     pub snapshots: SnapshotReceiver,
     pub forwarded: ForwardReceiver,
+    pub repairs: RepairSource,
     pub control: ControlService,
 }
 
@@ -52,6 +56,7 @@ pub(crate) struct ControlService {
     pub read_index: Arc<ReadIndex>,
     pub changes: Arc<MembershipChanges>,
     pub leases: Arc<LeaseLeader>,
+    pub fitness: FitnessCell,
 }
 
 impl PeerServer {
@@ -65,7 +70,24 @@ impl PeerServer {
     }
 
     async fn serve_link(&self, stream: PeerStream) -> io::Result<()> {
-        let Accepted { hello, reader, writer, metrics } = self.acceptor.accept(stream).await?;
+        let Some(Accepted { hello, is_away, reader, writer, metrics }) = self.acceptor.accept(stream).await?
+        else {
+            return Ok(());
+        };
+        tokio::select! {
+            biased;
+            () = self.acceptor.until_copy(&hello), if is_away => Ok(()),
+            result = self.serve_accepted(&hello, reader, writer, &metrics) => result,
+        }
+    }
+
+    async fn serve_accepted(
+        &self,
+        hello: &Hello,
+        reader: FrameReader,
+        writer: FrameWriter,
+        metrics: &PeerMetrics,
+    ) -> io::Result<()> {
         // A removed peer dials again, and learns of its removal from the handshake.
         let removed = self.until_removed(hello.from);
         match hello.link {
@@ -77,6 +99,7 @@ impl PeerServer {
                 serve_until(removed, receiving).await
             }
             Link::Forward => serve_until(removed, self.forwarded.serve(hello.from, reader, writer)).await,
+            Link::Repair => serve_until(removed, self.repairs.serve(reader, writer)).await,
         }
     }
 
@@ -150,6 +173,10 @@ impl ControlService {
             Request::Lease(request) => Reply::Lease(self.leases.serve(request).await),
             Request::Reachable => {
                 Reply::Reachable(self.failover.peers.reachable(self.failover.timing.link_timeout()))
+            }
+            Request::Fitness => {
+                let own = self.fitness.get();
+                Reply::Fitness(PeerFitness { is_fit: own.is_fit(), lacks_space: own.lacks_space })
             }
             Request::Ping => Reply::Pong(self.wall_clock.micros()),
             Request::Unknown(_) => Reply::Unsupported,

@@ -12,8 +12,12 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::host::Host;
 use crate::log::{Raft, RaftExt};
-use crate::node::election_timer::ElectionTimer;
+use crate::node::election_timer::{ElectionTimer, LeaderContact};
+use crate::node::fitness::FitnessCell;
 use crate::node::vote_floor::VoteFloor;
+
+/// An unfit member campaigns only after this many election timeouts without a leader. A fit one has tried twice by then.
+const UNFIT_DELAY: u32 = 4;
 
 pub(crate) struct Campaigner {
     pub me: MemberId,
@@ -22,13 +26,25 @@ pub(crate) struct Campaigner {
     pub raft: Raft,
     pub timer: ElectionTimer,
     pub vote_floor: VoteFloor,
+    pub fitness: FitnessCell,
+    pub leader_contact: LeaderContact,
     pub host: Host,
 }
 
 impl Campaigner {
     /// Starts elections until Raft stops. openraft ignores them on a learner.
     pub(crate) async fn run(self) {
-        let Self { me, election_timeout: election, pre_vote, raft, timer, vote_floor, host } = self;
+        let Self {
+            me,
+            election_timeout: election,
+            pre_vote,
+            raft,
+            timer,
+            vote_floor,
+            fitness,
+            leader_contact,
+            host,
+        } = self;
         let random_timeout = || host.random_duration(election..2 * election);
         let mut metrics = raft.server_metrics();
         let mut timeout = random_timeout();
@@ -53,7 +69,11 @@ impl Campaigner {
                 has_campaigned_alone = is_sole_voter;
                 timeout = random_timeout();
                 timer.reset();
-                !vote_floor.admits(raft.last_log_id())
+                let yields = !fitness.get().is_fit()
+                    && !is_sole_voter
+                    && !leader_contact.is_silent_for(UNFIT_DELAY * election);
+                yields
+                    || !vote_floor.admits(raft.last_log_id())
                     || raft.trigger().elect(pre_vote && !is_sole_voter).await.is_ok()
             } else {
                 !matches!(timeout_at(deadline, WatchReceiver::changed(&mut metrics)).await, Ok(Err(_)))

@@ -20,6 +20,7 @@ use kvorum_core::types::{MemberId, Term};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::log::{Raft, RaftExt};
+use crate::node::fitness::FitnessCell;
 use crate::node::status::{Status, StatusCell};
 use crate::node::vote_floor::VoteFloor;
 use crate::timing::Timing;
@@ -37,6 +38,7 @@ pub(crate) struct Failover {
     pub status: StatusCell,
     pub peers: Arc<Peers>,
     pub vote_floor: VoteFloor,
+    pub fitness: FitnessCell,
     /// The highest term of any known campaign. The status shows that term only after the vote is durable.
     pub campaign_term: AtomicU64,
 }
@@ -76,6 +78,7 @@ impl Failover {
         while !peer.is_usable() {
             if self.raft.voters().contains(&self.me)
                 && self.vote_floor.admits(self.raft.last_log_id())
+                && self.fitness.get().is_fit()
                 && let Some(ranks) = self.ask_quorum(leadership).await
             {
                 // The voter with the highest rank syncs its own vote before it asks for ours. Ranks are compared in

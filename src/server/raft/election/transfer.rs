@@ -53,7 +53,7 @@ impl LeaderTransfer {
     }
 
     /// Returns whether `target` is connected and at most one append behind.
-    fn is_caught_up(&self, target: MemberId) -> bool {
+    pub(super) fn is_caught_up(&self, target: MemberId) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&target).copied().flatten());
@@ -65,8 +65,15 @@ impl LeaderTransfer {
     /// Transfers the leadership to the best voter, and tries the next one if it disconnects or takes too long. Returns
     /// as soon as no candidate is left.
     pub(crate) async fn move_to_best(&self, deadline: Instant) -> Result<(), Error> {
+        self.move_to_best_except(BTreeSet::from([self.me]), deadline).await
+    }
+
+    pub(super) async fn move_to_best_except(
+        &self,
+        mut tried: BTreeSet<MemberId>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         let start_term = self.status.get().term;
-        let mut tried = BTreeSet::from([self.me]);
         let mut outcome = Err(Error::BadTransferee);
         while let Some(target) = self.best_target(&tried) {
             tried.insert(target);

@@ -13,15 +13,25 @@ pub(crate) mod store;
 pub(crate) mod sync_gate;
 
 use std::collections::BTreeSet;
+use std::future::ready;
+use std::io;
+use std::sync::Arc;
 
 use kvorum_core::types::MemberId;
 use openraft::async_runtime::watch::WatchReceiver;
 
+use self::checkpoint::Builder;
 use self::state_machine::StateMachine;
 use crate::types::{LogId, RaftTerm, TypeConfig, client_index};
 
 /// The handle to openraft, which is cheap to clone.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// Returns a builder for the state that is applied now. It waits for the entry that is being applied.
+pub(crate) async fn current_state(raft: &Raft) -> io::Result<Builder> {
+    let builder = raft.with_state_machine(|machine| Box::pin(ready(machine.builder(Arc::default()))));
+    builder.await.map_err(io::Error::other)
+}
 
 /// Reads openraft's latest metrics.
 pub(crate) trait RaftExt {

@@ -11,7 +11,7 @@ use kvorum_telemetry::metrics::Metrics;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use super::Raft;
+use super::{Raft, current_state};
 use crate::host::Host;
 use crate::resources::capacity::Capacity;
 use crate::resources::engine::AsyncEngine;
@@ -106,10 +106,7 @@ impl Reclaimer {
     async fn reclaim(&self, scope: Reclaim) -> io::Result<()> {
         while self.engine.run(move |engine| engine.reclaim(scope)).await? {
             // openraft builds no snapshot unless the log has grown.
-            let builder = self
-                .raft
-                .with_state_machine(|machine| Box::pin(std::future::ready(machine.builder(Arc::default()))));
-            if builder.await.map_err(io::Error::other)?.save().await?.is_none() {
+            if current_state(&self.raft).await?.save().await?.is_none() {
                 break;
             }
         }

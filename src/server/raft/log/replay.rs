@@ -1,6 +1,9 @@
 //! Applies the committed log on top of the checkpoint at startup.
 //!
 //! openraft would do this itself, but it reads 64 entries at a time, which can take more than the memory limit.
+//!
+//! The replay ends early at an entry that must wait for a repair or for free space. Both need the member to run, and it
+//! applies the rest when the leader reports it as committed.
 
 use std::io;
 
@@ -13,9 +16,18 @@ use super::store::LogStore;
 
 pub(crate) async fn replay(log: &mut LogStore, state_machine: &mut StateMachine) -> io::Result<()> {
     let range = state_machine.last().next_index()..log.read_committed().await?.next_index();
-    if range.is_empty() {
-        return Ok(());
+    let mut result = Ok(());
+    if !range.is_empty() {
+        let entries = log.entries_stream(range).await.map_ok(|entry| (entry, None));
+        result = state_machine.apply(Box::pin(entries)).await;
     }
-    let entries = log.entries_stream(range).await.map_ok(|entry| (entry, None));
-    state_machine.apply(Box::pin(entries)).await
+    state_machine.end_replay();
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            tracing::warn!(%error, "starting before the whole committed log is applied");
+            log.forget_commits_after(state_machine.last());
+            Ok(())
+        }
+        result => result,
+    }
 }

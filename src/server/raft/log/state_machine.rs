@@ -3,9 +3,13 @@
 //! Committed entries arrive as a stream. Each batch ends by advancing the applied index, completing this member's
 //! proposals, and requesting a checkpoint if one is due. An entry that takes long or reads the disk is applied on
 //! another thread, so that no heartbeat waits for it.
+//!
+//! An entry waits if it needs a damaged value, or if values pile up in memory on a member that has stepped aside. The
+//! member keeps voting and appending meanwhile.
 
 use std::io;
 use std::mem;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +17,7 @@ use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Rejection, State};
+use kvorum_state::engine::REPAIR_FEATURE_LEVEL;
 use kvorum_state::mvcc::Event;
 use kvorum_state::standby::{Import, Phase};
 use kvorum_storage::wal;
@@ -21,7 +26,8 @@ use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use tokio::sync::watch;
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{self, Builder, Progress, Snapshot, SnapshotData};
 use crate::codec;
@@ -29,6 +35,7 @@ use crate::error::Error;
 use crate::host::Host;
 use crate::lease::timers::LeaseTimers;
 use crate::node::exit::ExitSignals;
+use crate::node::fitness::{ApplyWait, FitnessCell};
 use crate::node::leader_commit::LeaderCommit;
 use crate::node::levels::LevelStore;
 use crate::pending::applied::AppliedIndex;
@@ -53,6 +60,8 @@ const FLUSH_BYTES: u64 = 1 << 20;
 const UNWRITTEN_BYTES_MAX: u64 = 8 << 20;
 /// A checkpoint at feature level 0 rewrites all data. `--snapshot-count` then waits this many times its duration.
 const CHECKPOINT_REST: u32 = 10;
+/// An entry that waits for a repair or for space is tried again after this time.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Called for every applied change, usually on the Raft thread. It must be cheap and must never block.
 pub type OnApplied = Box<dyn Fn(Revision, &[Event]) + Send + Sync>;
@@ -73,6 +82,8 @@ pub(crate) struct ApplyContext {
     pub capacity: Arc<Capacity>,
     pub wal_pressure: Arc<WalPressure>,
     pub exit: Arc<ExitSignals>,
+    pub fitness: FitnessCell,
+    pub stop: CancellationToken,
     pub metrics: Metrics,
     pub host: Host,
 }
@@ -87,6 +98,10 @@ pub(crate) struct StateMachine {
     unchecked_bytes: u64,
     unflushed_bytes: u64,
     snapshot_count: u64,
+    /// The member has not started yet, so an entry cannot wait.
+    is_replaying: bool,
+    /// The feature level allows damaged values to be repaired.
+    repairs_damage: bool,
     responses: Vec<(u64, Response)>,
     context: Arc<ApplyContext>,
 }
@@ -107,6 +122,10 @@ impl Worker {
     fn may_block(&self, Envelope { id, command }: &Envelope) -> bool {
         self.applier.is_long(command)
             || self.applier.reads_values(command, &|| is_awaited(&self.context, *id))
+    }
+
+    fn can_read_values(&self, Envelope { id, command }: &Envelope) -> bool {
+        self.applier.can_read_values(command, &|| is_awaited(&self.context, *id))
     }
 
     fn apply(&mut self, index: LogIndex, term: Term, envelope: Envelope) -> Result<Outcome, Rejection> {
@@ -186,7 +205,7 @@ impl StateMachine {
         context.applied.advance(client_index(last_log_id));
         context.applied_membership.send_replace(last_membership.clone());
         let apply_seconds = context.metrics.server.apply_seconds();
-        Ok(Self {
+        let mut machine = Self {
             worker: Some(Worker { applier, context: Arc::clone(&context), on_applied, apply_seconds }),
             last: last_log_id,
             membership: last_membership,
@@ -194,9 +213,64 @@ impl StateMachine {
             unchecked_bytes: 0,
             unflushed_bytes: 0,
             snapshot_count,
+            is_replaying: true,
+            repairs_damage: false,
             responses: Vec::new(),
             context,
-        })
+        };
+        machine.follow_feature_level();
+        Ok(machine)
+    }
+
+    pub(super) fn end_replay(&mut self) {
+        self.is_replaying = false;
+        self.end_batch();
+    }
+
+    fn follow_feature_level(&mut self) {
+        if !self.repairs_damage && self.context.state.feature_level() >= REPAIR_FEATURE_LEVEL {
+            self.repairs_damage = true;
+            self.context.engine.segments().tolerate_damage();
+        }
+    }
+
+    /// Pauses before an entry is tried again. Fails with `WouldBlock` during the replay.
+    async fn pause(&self, reason: ApplyWait) -> io::Result<()> {
+        if self.is_replaying {
+            let needs = if reason == ApplyWait::Repair { "a damaged value" } else { "free disk space" };
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, format!("an entry needs {needs}")));
+        }
+        self.context.fitness.update(|fitness| fitness.apply_wait = Some(reason));
+        let paused = self.context.stop.run_until_cancelled(sleep(RETRY_PAUSE)).await;
+        paused.ok_or_else(|| io::Error::other("the member stopped while an entry was waiting"))
+    }
+
+    fn resume(&self) {
+        self.context.fitness.update(|fitness| fitness.apply_wait = None);
+    }
+
+    /// Applies an entry on another thread, once the values that it needs can be read.
+    async fn apply_blocking(
+        &mut self,
+        index: LogIndex,
+        term: Term,
+        mut envelope: Envelope,
+    ) -> io::Result<Result<Outcome, Rejection>> {
+        let may_wait = self.repairs_damage;
+        loop {
+            let attempt = move |worker: &mut Worker| match may_wait && !worker.can_read_values(&envelope) {
+                true => ControlFlow::Continue(envelope),
+                false => ControlFlow::Break(worker.apply(index, term, envelope)),
+            };
+            envelope = match self.run_blocking(attempt).await? {
+                ControlFlow::Continue(envelope) => envelope,
+                ControlFlow::Break(outcome) => {
+                    self.resume();
+                    return Ok(outcome);
+                }
+            };
+            self.pause(ApplyWait::Repair).await?;
+        }
     }
 
     /// Returns the last applied entry.
@@ -258,13 +332,15 @@ impl StateMachine {
             self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
             // Earlier requests must not wait for this entry.
             self.end_batch();
-            self.run_blocking(move |worker| worker.apply(index, term, envelope)).await?
+            self.apply_blocking(index, term, envelope).await?
         } else {
             self.worker()?.apply(index, term, envelope)
         };
         if matches!(outcome, Err(Rejection::Storage)) {
             // The entry is half applied, so no checkpoint may follow.
             self.worker = None;
+            let damage = self.context.engine.segments().damaged().pop();
+            damage.inspect(|(_, damage)| self.context.engine.segments().record_fault(damage));
             return Err(self.context.engine.fault());
         }
         if id.origin == self.context.me {
@@ -305,6 +381,7 @@ impl StateMachine {
     }
 
     fn end_batch(&mut self) {
+        self.follow_feature_level();
         self.context.applied.advance(client_index(self.last));
         self.context.proposals.complete(self.responses.drain(..));
         if self.since_checkpoint.is_due(
@@ -327,8 +404,20 @@ impl StateMachine {
         if unwritten > UNWRITTEN_BYTES_MAX {
             self.end_batch();
             self.context.flusher.flush(4 * applied).await?;
+            while self.context.flusher.is_disk_full() && self.may_wait_for_space() {
+                self.pause(ApplyWait::Space).await?;
+            }
+            self.resume();
         }
         Ok(())
+    }
+
+    /// A member that has not stepped aside must go on, to apply the alarm and the deletes that free its space.
+    fn may_wait_for_space(&self) -> bool {
+        match self.is_replaying {
+            true => self.repairs_damage && self.membership.voter_ids().count() > 2,
+            false => self.context.fitness.get().has_stepped_aside,
+        }
     }
 
     /// Returns a builder for the current state.

@@ -8,16 +8,19 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::Stream;
 use futures::stream;
 use kvorum_core::feature::FeatureLevel;
 use kvorum_state::apply::COMPRESSION_FEATURE_LEVEL;
+use kvorum_state::engine::REPAIR_FEATURE_LEVEL;
 use kvorum_storage::wal::{self, Record, Recovered, Wal};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use super::sync_gate::SyncGate;
 use crate::codec;
@@ -33,6 +36,9 @@ const INLINE_SYNC_RECORDS_MAX: usize = 2;
 
 /// Entries are read in chunks of about this size, for replication and for apply.
 const READ_BYTES: usize = 1 << 20;
+
+/// openraft repeats a read that returns no entries.
+const DAMAGED_READ_PAUSE: Duration = Duration::from_millis(50);
 
 /// The level from which a vote record may hold the vote floor.
 const VOTE_FLOOR_LEVEL: FeatureLevel = FeatureLevel(2);
@@ -119,7 +125,7 @@ impl VoteStore {
 }
 
 /// Queues records and waits until they are durable.
-async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
+pub(crate) async fn write(wal: &Wal, records: Vec<Record>) -> io::Result<()> {
     let (done, written) = oneshot::channel();
     wal.append(records, move |result| {
         // The receiver is gone only if Raft is stopping.
@@ -148,6 +154,11 @@ impl LogStore {
             purged,
             is_compressing: false,
         })
+    }
+
+    /// Makes openraft assume at its start that only the entries up to `last` are committed.
+    pub(super) fn forget_commits_after(&mut self, last: Option<LogId>) {
+        self.committed = last;
     }
 
     /// Reads about [`READ_BYTES`] of entries. The disk is read on another thread, so that heartbeats continue.
@@ -236,7 +247,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
 
     /// Replication reads through this, one frame at a time.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end).await
+        match self.read(start, end).await {
+            // An error would stop the member. The repair purges the entry, and the follower then gets a snapshot.
+            Err(error) if self.levels.get().stored >= REPAIR_FEATURE_LEVEL => {
+                self.wal.report_damage(&error);
+                sleep(DAMAGED_READ_PAUSE).await;
+                Ok(Vec::new())
+            }
+            result => result,
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! The reasons why a member must stop serving: removal, a fault, or a diverged log. Once set, a reason is never
-//! cleared or replaced.
+//! The reasons why a member must stop serving: removal, a fault, a diverged log or a running twin. Once set, a
+//! reason is never cleared or replaced.
 
 use kvorum_core::types::MemberId;
 use tokio::sync::{SetOnce, watch};
@@ -12,6 +12,8 @@ pub(crate) struct ExitSignals {
     fault: watch::Sender<Option<Fault>>,
     /// Why this member's committed log differs from the leader's.
     pub diverged: SetOnce<String>,
+    /// How this process found out that its data directory is a copy.
+    pub copied: SetOnce<String>,
 }
 
 impl ExitSignals {
@@ -21,6 +23,7 @@ impl ExitSignals {
             removed: watch::Sender::new(false),
             fault: watch::Sender::new(None),
             diverged: SetOnce::new(),
+            copied: SetOnce::new(),
         }
     }
 
@@ -34,6 +37,18 @@ impl ExitSignals {
     pub(crate) async fn wait_for_removal(&self) {
         // This cannot fail, because `self` holds the sender.
         let _ = self.removed.subscribe().wait_for(|removed| *removed).await;
+    }
+
+    /// Records that another process runs as this member at its registered address.
+    pub(crate) fn set_copied(&self, evidence: &str) {
+        let reason = format!(
+            "this data directory is a copy of member {}: {evidence}. Delete the copy, or make it an independent \
+             cluster with kvorumctl recover apply or --force-new-cluster",
+            self.me
+        );
+        if self.copied.set(reason.clone()).is_ok() {
+            tracing::error!(reason, "leaving the cluster to the original member");
+        }
     }
 
     /// Records a fault, unless there is one already.

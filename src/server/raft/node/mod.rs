@@ -3,6 +3,7 @@
 
 pub(crate) mod election_timer;
 pub(crate) mod exit;
+pub(crate) mod fitness;
 pub(crate) mod leader_commit;
 pub(crate) mod levels;
 pub(crate) mod lineage;

@@ -113,7 +113,7 @@ impl AppendLink {
 
     /// openraft does not purge entries that are in flight, so a full WAL cannot wait long for a follower.
     fn is_overdue(&self, waited: Duration) -> bool {
-        waited >= self.response_timeout || self.context.lag_policy.wal_pressure.is_full()
+        waited >= self.response_timeout || self.context.lag_policy.wal_pressure.must_purge()
     }
 
     /// Dials once the control link, which redials on its own, is up. The wait is limited, because openraft cannot purge

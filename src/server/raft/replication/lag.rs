@@ -43,7 +43,7 @@ impl Lag {
             let metrics = metrics.borrow_watched();
             (metrics.last_log_index.unwrap_or(0), metrics.snapshot.map_or(0, |last| last.index))
         };
-        if matched < checkpoint && policy.wal_pressure.is_full() {
+        if matched < checkpoint && policy.wal_pressure.must_purge() {
             return true;
         }
         if checkpoint <= matched.saturating_add(policy.catchup_entries) {

@@ -9,10 +9,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use kvorum_core::clock::WallClock;
 use kvorum_core::feature::MemberLevels;
-use kvorum_state::engine::Saved;
+use kvorum_state::engine::{Saved, is_disk_full};
 use kvorum_telemetry::metrics::SnapshotMetrics;
 use tokio::time::{sleep, timeout};
 
@@ -26,8 +26,9 @@ use crate::resources::wal_pressure::WalPressure;
 use crate::timing::Timing;
 use crate::transport::dial::{Connection, Dialer};
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::message::{Link, PING_LEVEL, Reply, SnapshotPart};
+use crate::transport::message::{Link, PING_LEVEL, Reply};
 use crate::transport::peer::Peer;
+use crate::transport::pieces::{PieceSender, receive_head, receive_pieces};
 use crate::types::{SnapshotMeta, Vote};
 
 pub(crate) struct SnapshotSender {
@@ -50,9 +51,11 @@ impl SnapshotSender {
         tracing::info!(peer = %peer.id, index = saved.file.position.index + 1, bytes = saved.size_bytes(), "sending snapshot");
         let silence = if has_pings { self.timing.bulk_link_timeout() } else { Duration::MAX };
         let mut response = pin!(read_response(&mut reader, silence));
+        let sender = PieceSender { host: &self.host, timing: &self.timing, writer: &mut writer, has_pings };
+        let (engine, meta) = (self.engine.clone(), saved.file.meta.clone());
         let vote = tokio::select! {
             biased;
-            sent = self.send_parts(&mut writer, vote, saved, has_pings) => {
+            sent = sender.send(vote, meta, move |out| engine.send(&saved, out)) => {
                 sent?;
                 timeout(self.timing.install_timeout(), response).await??
             }
@@ -60,30 +63,6 @@ impl SnapshotSender {
         };
         transfer.done();
         Ok(vote)
-    }
-
-    async fn send_parts(
-        &self,
-        writer: &mut FrameWriter,
-        vote: Vote,
-        saved: Arc<Saved>,
-        has_pings: bool,
-    ) -> io::Result<()> {
-        self.send_part(writer, &SnapshotPart::Head { vote, meta: saved.file.meta.clone() }).await?;
-        let engine = self.engine.clone();
-        let (mut pieces, reading) = self.host.spawn_writer(move |out| engine.send(&saved, out));
-        let ping_interval = if has_pings { self.timing.ping_interval() } else { Duration::MAX };
-        while let Some(piece) = timeout(ping_interval, pieces.recv()).await.unwrap_or(Some(Bytes::new())) {
-            self.send_part(writer, &SnapshotPart::Piece(piece)).await?;
-        }
-        reading.await??;
-        self.send_part(writer, &SnapshotPart::End).await
-    }
-
-    async fn send_part(&self, writer: &mut FrameWriter, part: &SnapshotPart) -> io::Result<()> {
-        let mut out = BytesMut::new();
-        part.put(&mut out);
-        timeout(self.timing.store_timeout(), writer.send(&mut out)).await?
     }
 }
 
@@ -140,29 +119,20 @@ impl SnapshotReceiver {
 
     /// Returns this member's vote after the install.
     async fn install(&self, mut reader: FrameReader, silence: Duration) -> io::Result<Vote> {
-        let SnapshotPart::Head { vote, meta } = SnapshotPart::get(reader.next_unless_silent(silence).await?)?
-        else {
-            return Err(invalid_data("the snapshot header is missing".into()));
-        };
+        let (vote, meta) = receive_head(&mut reader, silence).await?;
         let (last, last_membership) = codec::get_checkpoint_meta(meta.clone())?;
         tracing::info!(index = last.index + 1, "receiving snapshot");
         let engine = self.engine.clone();
-        let (sender, storing) = self.host.spawn_reader(move |input| engine.receive(input));
-        loop {
-            let piece = match SnapshotPart::get(reader.next_unless_silent(silence).await?)? {
-                SnapshotPart::Piece(piece) => piece,
-                SnapshotPart::End => break,
-                SnapshotPart::Head { .. } => {
-                    return Err(invalid_data("received a second snapshot header".into()));
-                }
-            };
-            if sender.send(piece).await.is_err() {
-                break;
+        let stored =
+            receive_pieces(&self.host, &mut reader, silence, move |input| engine.receive(input)).await?;
+        if let Err(error) = &stored {
+            tracing::warn!(%error, "cannot store the snapshot");
+            if is_disk_full(error) {
+                // The leader starts over as soon as this connection closes.
+                sleep(2 * self.timing.election).await;
             }
         }
-        drop(sender);
-        let received =
-            storing.await?.inspect_err(|error| tracing::warn!(%error, "cannot store the snapshot"))?;
+        let received = stored?;
         if received.meta != meta {
             return Err(invalid_data("the snapshot does not match its header".into()));
         }

@@ -11,6 +11,7 @@ use crate::codec::{self, invalid_data};
 use crate::error::Error;
 use crate::log::{Raft, RaftExt};
 use crate::membership::feature_level::LevelNegotiation;
+use crate::node::fitness::{ApplyWait, FitnessCell};
 use crate::pending::applied::AppliedIndex;
 use crate::resources::capacity::CapacityCheck;
 use crate::resources::flow_control::FlowControl;
@@ -27,11 +28,21 @@ pub(crate) struct Admission {
     pub flow_control: FlowControl,
     pub capacity: Arc<CapacityCheck>,
     pub wal_pressure: Arc<WalPressure>,
+    pub fitness: FitnessCell,
 }
 
 impl Admission {
+    /// Fails if this member has stepped aside and its log stands still. A request would only time out.
+    pub(crate) fn require_progress(&self) -> Result<(), Error> {
+        let fitness = self.fitness.get();
+        let is_stalled =
+            || fitness.apply_wait == Some(ApplyWait::Space) || self.flow_control.wal.is_waiting_for_space();
+        if fitness.has_stepped_aside && is_stalled() { Err(Error::SteppedAside) } else { Ok(()) }
+    }
+
     /// Checks the feature level and this member's resources. The permit must be held until the proposal completes.
     pub(crate) async fn admit(&self, command: &Command) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        self.require_progress()?;
         if command.feature_level() > self.state.feature_level() {
             // A new or restarted cluster may be about to reach the level.
             Box::pin(self.negotiation.wait_until_settled()).await;

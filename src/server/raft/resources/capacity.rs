@@ -1,7 +1,8 @@
 //! Raises the NOSPACE alarm before this member runs out of disk space or memory, and when it exceeds its quota.
 //!
 //! Every member checks itself, because a follower must store what other members accept. The alarm stops puts in the
-//! whole cluster, while deletes, compaction and defragmentation use the reserve that is left.
+//! whole cluster, while deletes, compaction and defragmentation use the reserve that is left. If another program
+//! has filled the volume, the member steps aside instead ([`super::neighbours`], [`super::alarm`]).
 
 use std::io;
 use std::sync::Arc;
@@ -10,25 +11,34 @@ use std::time::Duration;
 
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::MemberId;
-use kvorum_state::apply::{Command, Rejection, State};
+use kvorum_state::apply::{AlarmCause, Command, Rejection, State};
 use kvorum_state::engine::Reclaim;
 use kvorum_storage::Ballast;
 use kvorum_storage::fs::Space;
 use kvorum_storage::segments::Segments;
 use kvorum_storage::wal::Wal;
 use kvorum_telemetry::metrics::Metrics;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
+use super::alarm::{self, Survey};
 use super::engine::AsyncEngine;
 use super::flush::Flusher;
+use super::neighbours::{History, Sample};
 use super::wal_pressure::WalPressure;
 use crate::error::Error;
 use crate::host::Host;
+use crate::node::fitness::FitnessCell;
 use crate::pending::proposals::Proposals;
 use crate::pending::reads::Reads;
+use crate::transport::peers::Peers;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the member's own files are measured while there is space.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+/// Refused puts repeat the check. Its costly parts are reused for this long.
+const REUSE_TIME: Duration = Duration::from_millis(500);
 
 /// The resources of a member.
 #[derive(Clone, Debug, Default)]
@@ -94,6 +104,11 @@ impl Volume {
     fn slack(&self) -> u64 {
         self.free.saturating_sub(self.reserve)
     }
+
+    /// Returns the slack from which a shortage is over. Less growth of other programs does not count either.
+    fn margin(&self) -> u64 {
+        self.reserve / 8
+    }
 }
 
 /// The memory that grows with the data.
@@ -149,6 +164,34 @@ impl IndexMemory {
     }
 }
 
+/// What other programs take of the data volume and the WAL's volume.
+#[derive(Default)]
+pub(crate) struct Neighbours {
+    histories: Option<[History; 2]>,
+    sampled_at: Option<Instant>,
+    was_short: bool,
+    /// It stays set until there is a margin again.
+    have_filled_volume: bool,
+}
+
+/// The result of one check.
+struct Measured {
+    shortage: Option<Shortage>,
+    /// Other programs have caused the shortage of disk space.
+    is_filled: bool,
+    has_margin: bool,
+}
+
+impl Measured {
+    fn cause(&self) -> Option<AlarmCause> {
+        self.shortage.as_ref().map(|shortage| match shortage {
+            Shortage::Disk(_) if self.is_filled => AlarmCause::FilledVolumes,
+            Shortage::Disk(_) => AlarmCause::Disk,
+            Shortage::Memory(_) => AlarmCause::Memory,
+        })
+    }
+}
+
 enum Shortage {
     Disk(Volume),
     Memory(IndexMemory),
@@ -188,8 +231,12 @@ pub(crate) struct CapacityCheck {
     pub wal_pressure: Arc<WalPressure>,
     pub reads: Arc<Reads>,
     pub proposals: Arc<Proposals>,
+    pub peers: Arc<Peers>,
+    pub fitness: FitnessCell,
     pub metrics: Metrics,
     pub host: Host,
+    pub neighbours: Mutex<Neighbours>,
+    pub last_survey: tokio::sync::Mutex<Option<(Instant, Survey)>>,
 }
 
 impl CapacityCheck {
@@ -217,7 +264,7 @@ impl CapacityCheck {
             // As in etcd, a disarmed alarm returns only with the next write.
             let quota = if size > before { self.check_quota().await } else { Ok(()) };
             if let Err(error) = self.check().await.and(quota) {
-                tracing::warn!(%error, "failed to raise the NOSPACE alarm");
+                tracing::warn!(%error, "failed to raise or clear the NOSPACE alarm");
             }
             let _ = timeout_at(self.host.next_tick(CHECK_INTERVAL), self.capacity.due.notified()).await;
         }
@@ -274,27 +321,89 @@ impl CapacityCheck {
         Ok(volume.map_err(|_| Error::Stopped)?.map_or(0, |volume| volume.slack()))
     }
 
-    /// Raises the alarm if a resource is exhausted.
+    /// Raises or ends alarms, and returns the shortage for which this member refuses puts.
     async fn check(self: &Arc<Self>) -> Result<Option<Shortage>, Error> {
         let alarm = Alarm { member: self.me, kind: AlarmKind::NoSpace };
         // Read first, so that a measurement from before a disarm cannot raise the alarm again.
-        let is_raised = self.state.alarms().contains(&alarm);
-        let measured = Arc::clone(self);
-        let shortage = self.host.spawn_blocking(move || measured.find_shortage()).await;
-        let shortage = shortage.map_err(|_| Error::Stopped)?;
+        let (is_raised, causes) = (self.state.alarms().contains(&alarm), self.state.alarm_causes());
+        let (check, now) = (Arc::clone(self), Instant::now());
+        let measured =
+            self.host.spawn_blocking(move || check.measure(now)).await.map_err(|_| Error::Stopped)?;
+        let lacks_space = matches!(measured.shortage, Some(Shortage::Disk(_)));
+        self.fitness.update(|fitness| fitness.lacks_space = lacks_space);
+
+        let has_causes = || self.state.feature_level() >= AlarmCause::FEATURE_LEVEL;
+        let (mut commands, mut steps_aside) = (Vec::new(), false);
+        if has_causes() {
+            let needs_survey =
+                measured.is_filled || causes.iter().any(|(_, cause)| *cause == AlarmCause::FilledVolumes);
+            let survey = if needs_survey { self.survey(lacks_space).await } else { Survey::default() };
+            let (shortage, has_margin) = (measured.cause(), measured.has_margin);
+            commands = alarm::decide(&alarm::Facts {
+                me: self.me,
+                shortage,
+                has_margin,
+                is_raised,
+                causes: &causes,
+                survey,
+            });
+            steps_aside = measured.is_filled && !survey.rules_out_quorum();
+        } else if measured.shortage.is_some() && !is_raised {
+            self.capacity.is_exhausted.store(true, Ordering::Relaxed);
+            // A member that is joining does not know the level yet.
+            self.reads.wait().await?;
+            commands.extend((!has_causes()).then_some(Command::RaiseAlarm(alarm)));
+        }
+        self.set_stepped_aside(steps_aside);
+        let shortage = measured.shortage.filter(|_| !steps_aside);
         let was_exhausted = self.capacity.is_exhausted.swap(shortage.is_some(), Ordering::Relaxed);
-        if let Some(shortage) = &shortage {
-            if !was_exhausted || !is_raised {
-                shortage.log();
+        if let Some(shortage) = shortage.as_ref().filter(|_| !was_exhausted || !is_raised) {
+            shortage.log();
+        }
+        for command in commands {
+            if let Command::SetShortage { member, cause: None } = command {
+                tracing::info!(%member, "the shortage is over; clearing alarm");
             }
-            if !is_raised {
-                self.proposals.propose_internal(Command::RaiseAlarm(alarm)).await?;
-            }
+            self.proposals.propose_internal(command).await?;
         }
         Ok(shortage)
     }
 
-    fn find_shortage(&self) -> Option<Shortage> {
+    fn set_stepped_aside(&self, steps_aside: bool) {
+        let previous = self.fitness.update(|fitness| fitness.has_stepped_aside = steps_aside);
+        self.metrics.capacity.disk_stepped_aside.set(steps_aside.into());
+        match (previous.has_stepped_aside, steps_aside) {
+            (false, true) => tracing::warn!("another program has filled the volume; stepping aside"),
+            (true, false) if !previous.lacks_space => {
+                tracing::info!("the volume has free space again; returning")
+            }
+            _ => {}
+        }
+    }
+
+    /// Asks the other voters whether they have disk space.
+    async fn survey(&self, lacks_space: bool) -> Survey {
+        let voters: Vec<MemberId> = self.state.members().voters().map(|voter| voter.id).collect();
+        let mut last = self.last_survey.lock().await;
+        let mut survey = match last
+            .filter(|(at, survey)| at.elapsed() < REUSE_TIME && survey.voters == voters.len())
+        {
+            Some((_, survey)) => survey,
+            None => {
+                let reports = self.peers.ask_fitness(voters.clone()).await;
+                let without_space = reports.values().filter(|fitness| fitness.lacks_space).count();
+                let survey =
+                    Survey { voters: voters.len(), with_space: reports.len() - without_space, without_space };
+                last.insert((Instant::now(), survey)).1
+            }
+        };
+        if voters.contains(&self.me) {
+            *(if lacks_space { &mut survey.without_space } else { &mut survey.with_space }) += 1;
+        }
+        survey
+    }
+
+    fn measure(&self, now: Instant) -> Measured {
         let volume = self
             .manage_space()
             .inspect_err(|error| tracing::warn!(%error, "cannot check the free disk space"))
@@ -310,8 +419,59 @@ impl CapacityCheck {
         // An entry is written twice, and a transaction of tiny puts adds many times its size to the index.
         let safe_bytes = volume.map_or(u64::MAX, |volume| volume.slack() / 4).min(index.slack() / 32);
         self.capacity.bytes_until_check.store(gauge(safe_bytes.clamp(64 << 10, 32 << 20)), Ordering::Relaxed);
-        let full = volume.filter(|volume| volume.slack() == 0 || self.flusher.is_disk_full());
-        full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index)))
+        let is_write_failing = self.flusher.is_disk_full() || self.wal.is_waiting_for_space();
+        let is_short = volume.is_some_and(|volume| volume.slack() == 0 || is_write_failing);
+        let has_disk_margin = !is_short && volume.is_some_and(|volume| volume.slack() >= volume.margin());
+        let is_filled = volume.is_some_and(|volume| self.is_filled(volume, is_short, has_disk_margin, now));
+        let full = volume.filter(|_| is_short || is_filled);
+        Measured {
+            shortage: full.map(Shortage::Disk).or((index.slack() == 0).then_some(Shortage::Memory(index))),
+            is_filled,
+            has_margin: has_disk_margin && index.slack() >= index.alarm_bytes / 16,
+        }
+    }
+
+    /// Returns whether other programs have filled `volume`, and samples their share when that is due.
+    fn is_filled(&self, volume: Volume, is_short: bool, has_margin: bool, now: Instant) -> bool {
+        let mut known = self.neighbours.lock();
+        known.have_filled_volume &= !has_margin;
+        let is_new = !std::mem::replace(&mut known.was_short, is_short) && is_short;
+        let interval = if is_short && !known.have_filled_volume { REUSE_TIME } else { SAMPLE_INTERVAL };
+        if !is_new && known.sampled_at.is_some_and(|at| now.saturating_duration_since(at) < interval) {
+            return known.have_filled_volume;
+        }
+        let Ok(samples) = self.sample_volumes(now) else { return known.have_filled_volume };
+        let index = usize::from(volume.name == "wal");
+        let is_blamed = match &known.histories {
+            Some(histories) => histories[index].blames_neighbours(&samples[index], volume.margin()),
+            // The member's own growth would have raised its alarm before this start.
+            None => !self.state.alarm_causes().contains(&(self.me, AlarmCause::Disk)),
+        };
+        known.have_filled_volume |= is_short && is_blamed;
+        known.sampled_at = Some(now);
+        let histories = known.histories.get_or_insert_with(|| samples.each_ref().map(History::new));
+        histories.iter_mut().zip(&samples).for_each(|(history, sample)| history.add(sample));
+        known.have_filled_volume
+    }
+
+    /// Measures the data volume and the WAL's volume, which may be the same.
+    fn sample_volumes(&self, at: Instant) -> io::Result<[Sample; 2]> {
+        let measure_own = || {
+            let (data, wal) = (self.engine.segments().usage()?, self.wal.usage()?);
+            let ballasts = &self.capacity.resources.ballasts;
+            let ballast = |index: usize| ballasts.get(index).map_or(0, Ballast::allocated_bytes);
+            let own = [data.bytes + ballast(0), wal.bytes + ballast(1)];
+            io::Result::Ok(if data.volume == wal.volume { [own[0] + own[1]; 2] } else { own })
+        };
+        let before = measure_own()?;
+        let spaces = [self.engine.segments().space()?, self.wal.space()?];
+        let after = measure_own()?;
+        Ok([0, 1].map(|index| Sample {
+            at,
+            used: spaces[index].total.saturating_sub(spaces[index].free),
+            own_min: before[index].min(after[index]),
+            own_max: before[index].max(after[index]),
+        }))
     }
 
     /// Frees expendable files if space is low, and otherwise restores the ballast. Returns the fullest volume.

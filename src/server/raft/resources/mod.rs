@@ -2,8 +2,10 @@
 //!
 //! A committed entry must be applied on every member, so the limits are enforced before a command is proposed.
 
+pub(crate) mod alarm;
 pub(crate) mod capacity;
 pub(crate) mod engine;
 pub(crate) mod flow_control;
 pub(crate) mod flush;
+pub(crate) mod neighbours;
 pub(crate) mod wal_pressure;

@@ -13,6 +13,7 @@ pub(crate) struct WalPressure {
     pub grown: Notify,
     pub checkpoint_due: Notify,
     is_full: AtomicBool,
+    is_damaged: AtomicBool,
     snapshot_transfers: AtomicUsize,
 }
 
@@ -24,6 +25,15 @@ impl WalPressure {
     /// Returns the previous value.
     pub(crate) fn set_full(&self, is_full: bool) -> bool {
         self.is_full.swap(is_full, Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_damaged(&self, is_damaged: bool) {
+        self.is_damaged.store(is_damaged, Ordering::Relaxed);
+    }
+
+    /// Returns whether old entries must go, even if a follower still needs them.
+    pub(crate) fn must_purge(&self) -> bool {
+        self.is_full() || self.is_damaged.load(Ordering::Relaxed)
     }
 
     /// Refuses puts while the WAL is full. Deletes and compactions pass, because they shrink the next checkpoint.

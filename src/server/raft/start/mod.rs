@@ -1,6 +1,7 @@
 //! Starts and stops a member's Raft. A member serves nothing until it has applied its known committed entries, and
 //! every waiting request has failed by the time that it has stopped.
 
+pub(crate) mod fetch;
 pub(crate) mod options;
 pub(crate) mod wiring;
 
@@ -50,6 +51,7 @@ pub async fn start_simulated(start: Start, simulator: Arc<dyn Simulator>) -> Res
 
 async fn close_when_stopped(parts: &Parts) {
     parts.tasks.stop.cancelled().await;
+    parts.wal.stop_waiting_for_space();
     // An error means that openraft's task has already exited.
     let _ = parts.raft.shutdown().await;
     if let Err(error) = parts.monitor.commit_hint.sync().await {

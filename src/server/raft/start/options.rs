@@ -50,6 +50,12 @@ pub struct Start {
     pub on_applied: OnApplied,
     /// The URLs that this member advertises now. Peers try them beside those in the member list.
     pub peer_urls: Vec<String>,
+    /// Admit no process that is away from its URLs in the member list (`--kvorum-strict-peer-urls`).
+    #[doc(hidden)]
+    pub strict_peer_urls: bool,
+    /// The rate at which the files are verified. 0 turns that off.
+    #[doc(hidden)]
+    pub scrub_bytes_per_second: u64,
     pub names: Names,
     /// Secures connections to `https` and `unixs` peers.
     pub tls: kvorum_tls::Connector,

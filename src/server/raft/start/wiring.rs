@@ -23,6 +23,7 @@ use crate::election::campaign::Campaigner;
 use crate::election::connectivity::ConnectivityCheck;
 use crate::election::failover::Failover;
 use crate::election::heartbeat::Heartbeats;
+use crate::election::step_aside::StepAside;
 use crate::election::transfer::LeaderTransfer;
 use crate::election::voter::Voter;
 use crate::error::StartError;
@@ -44,6 +45,7 @@ use crate::membership::promotion;
 use crate::monitor::Monitor;
 use crate::node::election_timer::{ElectionTimer, LeaderContact};
 use crate::node::exit::ExitSignals;
+use crate::node::fitness::FitnessCell;
 use crate::node::leader_commit::LeaderCommit;
 use crate::node::levels::LevelStore;
 use crate::node::status::StatusCell;
@@ -54,6 +56,10 @@ use crate::pending::proposals::Proposals;
 use crate::pending::reads::Reads;
 use crate::pending::waker::BatchWaker;
 use crate::recovery::{format, salvage};
+use crate::repair::repairer::Repairer;
+use crate::repair::report::RepairReport;
+use crate::repair::scrub::Scrubber;
+use crate::repair::source::RepairSource;
 use crate::replication::append::AppendContext;
 use crate::replication::follower::Follower;
 use crate::replication::lag::LagPolicy;
@@ -76,6 +82,7 @@ use crate::transport::control::ControlContext;
 use crate::transport::dial::{Dialer, Identity};
 use crate::transport::forward::ForwardContext;
 use crate::transport::peers::Peers;
+use crate::transport::twin;
 use crate::types::{StoredMembership, client_index};
 
 /// The runtime that starts the member, and from which most requests come.
@@ -98,6 +105,7 @@ pub(super) async fn open(
     callers: &Callers,
 ) -> Result<Handle, StartError> {
     let (pre_vote, has_resources) = (start.pre_vote, start.resources.is_some());
+    let scrub_bytes_per_second = start.scrub_bytes_per_second;
     let (builder, mut log, mut state_machine) = open_storage(start, host, callers)?;
     // Replaying the WAL writes the values after the checkpoint again, so their old segments must go first.
     builder.engine.segments().remove_unused().map_err(StartError::Checkpoint)?;
@@ -111,6 +119,7 @@ pub(super) async fn open(
     let parts = builder.parts(raft);
     builder.spawn_consensus_tasks(&parts, callers, pre_vote);
     builder.spawn_storage_tasks(&parts, has_resources);
+    builder.spawn_repair_tasks(&parts, scrub_bytes_per_second);
     Ok(Handle { parts: Arc::new(parts) })
 }
 
@@ -137,6 +146,30 @@ pub(crate) fn open_storage(
     Ok((builder, log, state_machine))
 }
 
+pub(super) fn dialer(start: &Start, host: Host, levels: LevelStore, state: State) -> Dialer {
+    let identity = Identity {
+        me: start.me,
+        cluster: start.cluster,
+        epoch: start.epoch.clone(),
+        lineage: start.lineage.clone(),
+        levels,
+        peer_urls: start.peer_urls.clone(),
+        process_id: host.random(),
+        is_strict: start.strict_peer_urls,
+    };
+    Dialer {
+        identity,
+        timing: start.timing,
+        state,
+        names: start.names.clone(),
+        tls: start.tls.clone(),
+        exit: Arc::new(ExitSignals::new(start.me)),
+        metrics: start.metrics.clone(),
+        host,
+        own_address_checked: CancellationToken::new(),
+    }
+}
+
 /// The values that several parts need. It exists only during [`open`], and no part can refer to it.
 pub(crate) struct Builder {
     me: MemberId,
@@ -150,6 +183,7 @@ pub(crate) struct Builder {
     tasks: Tasks,
     exit: Arc<ExitSignals>,
     status: StatusCell,
+    fitness: FitnessCell,
     votes: VoteStore,
     election_timer: ElectionTimer,
     leader_contact: LeaderContact,
@@ -186,23 +220,13 @@ impl Builder {
         levels: LevelStore,
         engine: Engine,
     ) -> Self {
-        let Start { me, timing, cluster, .. } = *start;
+        let Start { me, timing, .. } = *start;
         let (state, metrics) = (start.applier.state(), start.metrics.clone());
-        let (status, exit) = (StatusCell::new(me), Arc::new(ExitSignals::new(me)));
+        let status = StatusCell::new(me);
         let (tasks, engine) = (Tasks::new(host.clone()), AsyncEngine::new(engine, host.clone()));
         let proposals = Arc::new(Proposals::new(me, status.clone(), waker.clone(), host.random()));
-        let (epoch, lineage) = (start.epoch.clone(), start.lineage.clone());
-        let identity = Identity { me, cluster, epoch, lineage, levels, peer_urls: start.peer_urls.clone() };
-        let dialer = Arc::new(Dialer {
-            identity: identity.clone(),
-            timing,
-            state: state.clone(),
-            names: start.names.clone(),
-            tls: start.tls.clone(),
-            exit: exit.clone(),
-            metrics: metrics.clone(),
-            host,
-        });
+        let dialer = Arc::new(dialer(start, host, levels, state.clone()));
+        let (identity, exit) = (dialer.identity.clone(), dialer.exit.clone());
         let control = ControlContext { timing, dialer: dialer.clone(), wall_clock: start.wall_clock.clone() };
         let forward = ForwardContext {
             timing,
@@ -220,6 +244,7 @@ impl Builder {
             wall_clock: start.wall_clock.clone(),
             votes: log.votes.clone(),
             election_timer: log.election_timer.clone(),
+            fitness: FitnessCell::default(),
             leader_contact: LeaderContact::default(),
             leader_commit: LeaderCommit::default(),
             change_lock: Arc::default(),
@@ -268,6 +293,8 @@ impl Builder {
             capacity: self.capacity.clone(),
             wal_pressure: self.wal_pressure.clone(),
             exit: self.exit.clone(),
+            fitness: self.fitness.clone(),
+            stop: self.tasks.stop.clone(),
             metrics: self.metrics.clone(),
             host: self.tasks.host.clone(),
         }
@@ -332,6 +359,7 @@ impl Builder {
             tasks: self.tasks.clone(),
             stopped: CancellationToken::new(),
             monitor: Arc::new(self.monitor(&raft)),
+            repairs: Arc::new(RepairReport::new(self.fitness.clone(), self.metrics.clone())),
             reclaimer: Arc::new(self.reclaimer(&raft)),
             server: Arc::new(self.peer_server(&raft, &admission, &changes, &leases.leader)),
             raft,
@@ -387,8 +415,12 @@ impl Builder {
             wal_pressure: self.wal_pressure.clone(),
             reads: self.reads.clone(),
             proposals: self.proposals.clone(),
+            peers: self.peers.clone(),
+            fitness: self.fitness.clone(),
             metrics: self.metrics.clone(),
             host: self.tasks.host.clone(),
+            neighbours: Default::default(),
+            last_survey: Default::default(),
         });
         let window = Window::new(self.capacity.resources.memory_bytes, self.wal.budget_bytes());
         let flow_control = FlowControl {
@@ -408,6 +440,7 @@ impl Builder {
             flow_control,
             capacity,
             wal_pressure: self.wal_pressure.clone(),
+            fitness: self.fitness.clone(),
         }
     }
 
@@ -502,6 +535,7 @@ impl Builder {
             status: self.status.clone(),
             peers: self.peers.clone(),
             vote_floor: self.votes.floor.clone(),
+            fitness: self.fitness.clone(),
             campaign_term: AtomicU64::new(0),
         });
         let follower = Arc::new(Follower {
@@ -526,11 +560,13 @@ impl Builder {
             read_index: Arc::new(self.read_index(raft)),
             changes: changes.clone(),
             leases: leases.clone(),
+            fitness: self.fitness.clone(),
         };
         PeerServer {
             acceptor: Acceptor {
                 identity: self.identity.clone(),
                 timing: self.timing,
+                dialer: self.dialer.clone(),
                 state: self.state.clone(),
                 peers: self.peers.clone(),
                 metrics: self.metrics.clone(),
@@ -551,6 +587,13 @@ impl Builder {
                 raft: raft.clone(),
                 admission: admission.clone(),
                 peers: self.peers.clone(),
+            },
+            repairs: RepairSource {
+                timing: self.timing,
+                raft: raft.clone(),
+                state: self.state.clone(),
+                latest_vote: self.votes.latest.clone(),
+                host: self.tasks.host.clone(),
             },
             control,
         }
@@ -581,8 +624,11 @@ impl Builder {
             raft: raft.clone(),
             timer: self.election_timer.clone(),
             vote_floor: self.votes.floor.clone(),
+            fitness: self.fitness.clone(),
+            leader_contact: self.leader_contact.clone(),
             host: self.tasks.host.clone(),
         };
+        tasks.spawn(twin::watch_own_address(self.dialer.clone()));
         tasks.spawn(parts.monitor.clone().run());
         tasks.spawn(heartbeats.run());
         tasks.spawn(ConnectivityCheck { state: parts.state.clone(), transfer: parts.transfer.clone() }.run());
@@ -598,6 +644,38 @@ impl Builder {
         tasks.spawn(promotion::run(parts.changes.clone()));
         tasks.spawn(parts.negotiation.clone().run());
         tasks.spawn(campaigner.run());
+    }
+
+    fn spawn_repair_tasks(&self, parts: &Parts, scrub_bytes_per_second: u64) {
+        let step_aside = Arc::new(StepAside {
+            fitness: self.fitness.clone(),
+            transfer: parts.transfer.clone(),
+            handing_over: Mutex::default(),
+        });
+        let repairer = Repairer {
+            raft: parts.raft.clone(),
+            engine: self.engine.clone(),
+            wal: self.wal.clone(),
+            wal_pressure: self.wal_pressure.clone(),
+            dialer: self.dialer.clone(),
+            peers: self.peers.clone(),
+            fitness: self.fitness.clone(),
+            step_aside: step_aside.clone(),
+            report: parts.repairs.clone(),
+        };
+        let scrubber = Scrubber {
+            bytes_per_second: scrub_bytes_per_second,
+            state: self.state.clone(),
+            engine: self.engine.clone(),
+            wal: self.wal.clone(),
+            report: parts.repairs.clone(),
+            metrics: self.metrics.clone(),
+        };
+        self.tasks.spawn(step_aside.run());
+        self.tasks.spawn(repairer.run());
+        if scrub_bytes_per_second > 0 {
+            self.tasks.spawn(scrubber.run());
+        }
     }
 
     fn spawn_storage_tasks(&self, parts: &Parts, has_resources: bool) {

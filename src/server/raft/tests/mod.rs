@@ -121,6 +121,8 @@ impl TestMember {
             resources: None,
             feature_levels: self.feature_levels.clone(),
             lineage: Default::default(),
+            strict_peer_urls: false,
+            scrub_bytes_per_second: 0,
             on_applied: Box::new(|_, _| {}),
             metrics: Metrics::new(false),
             peer_urls: self.as_member(false).peer_urls,

@@ -110,7 +110,10 @@ impl ControlTask {
         loop {
             match context.dialer.dial(&peer, Link::Control).await {
                 Ok(connection) => {
-                    peer.on_connected(connection.peer_levels);
+                    peer.on_connected(
+                        connection.peer_levels,
+                        connection.process_id.filter(|_| connection.is_registered),
+                    );
                     self.up.send_replace(true);
                     let error = self.exchange_messages(connection, &context, &peer).await;
                     self.up.send_replace(false);

@@ -7,18 +7,22 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use futures::future::{Either, select};
+use futures::StreamExt;
+use futures::future::{Either, ready, select};
+use futures::stream::FuturesUnordered;
 use kvorum_core::feature::MemberLevels;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_state::apply::State;
-use kvorum_telemetry::metrics::Metrics;
+use kvorum_telemetry::metrics::{Metrics, PeerMetrics};
 use kvorum_tls::Connector;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
+use super::address::{self, Process};
 use super::frame::{FrameReader, FrameWriter};
-use super::message::{Hello, Link, PREFACE, Welcome};
+use super::message::{Greeting, Hello, Link, PREFACE, Welcome};
 use super::peer::Peer;
 use super::resolver::Names;
 use crate::host::{Host, PeerStream};
@@ -32,6 +36,9 @@ pub(crate) struct Connection {
     pub reader: FrameReader,
     pub writer: FrameWriter,
     pub peer_levels: MemberLevels,
+    pub process_id: Option<u64>,
+    /// It was dialed at a URL in the member list.
+    pub is_registered: bool,
 }
 
 /// What this member presents in a handshake.
@@ -43,6 +50,10 @@ pub(crate) struct Identity {
     pub lineage: Lineage,
     pub levels: LevelStore,
     pub peer_urls: Vec<String>,
+    /// As [`Process::id`].
+    pub process_id: u64,
+    /// `--kvorum-strict-peer-urls`
+    pub is_strict: bool,
 }
 
 pub(crate) struct Dialer {
@@ -54,10 +65,65 @@ pub(crate) struct Dialer {
     pub exit: Arc<ExitSignals>,
     pub metrics: Metrics,
     pub host: Host,
+    /// Cancelled once this process has looked for its twin. No link opens before that, in either direction.
+    pub own_address_checked: CancellationToken,
 }
 
+/// A connection whose handshake has got a response.
+type Greeted = (Greeting, FrameReader, FrameWriter);
+
 impl Dialer {
+    /// Waits until this process may open or accept a link. A copy waits forever.
+    pub(super) async fn until_cleared(&self) {
+        self.own_address_checked.cancelled().await;
+        if self.exit.copied.initialized() {
+            std::future::pending().await
+        }
+    }
+
+    pub(super) fn registered_urls(&self, peer: &Peer) -> Vec<String> {
+        self.state.members().get(peer.id).unwrap_or(&peer.added_as).peer_urls.clone()
+    }
+
+    /// Returns one of `urls` at which a process runs as `member`, and its ID if it has one.
+    pub(super) async fn probe(&self, member: MemberId, urls: &[String]) -> Option<(HostUrl, Option<u64>)> {
+        let probe = |url: HostUrl| async move {
+            // Kvorum 0.3 knows no probes, but a forward link that is closed at once has no effect on it.
+            let (greeting, ..) = self.greet_url(&url, self.hello(member, Link::Forward, true)).await.ok()?;
+            (greeting.welcome == Welcome::Accepted).then_some((url, greeting.process_id))
+        };
+        let probes: FuturesUnordered<_> =
+            urls.iter().flat_map(|url| HostUrl::parse(url)).map(probe).collect();
+        probes.filter_map(ready).next().await
+    }
+
+    /// Dials a member that is not in the set of peers.
+    pub(crate) async fn dial_unlisted(
+        &self,
+        to: MemberId,
+        link: Link,
+        url: &HostUrl,
+    ) -> io::Result<Connection> {
+        self.admit(self.greet_url(url, self.hello(to, link, false)).await?).await
+    }
+
+    async fn greet_url(&self, url: &HostUrl, hello: Hello) -> io::Result<Greeted> {
+        let addresses = match url.scheme().is_unix() {
+            true => None,
+            false => Some(self.names.addresses(url, self.timing.dns_timeout()).await?),
+        };
+        let attempt = async {
+            let stream = match addresses {
+                Some(addresses) => self.host.connect(url, &addresses, &self.tls, &self.timing).await?.0,
+                None => self.host.connect_unix(url, &self.tls).await?,
+            };
+            greet(stream, hello, None).await
+        };
+        timeout(self.timing.dial_timeout(), attempt).await?
+    }
+
     pub(crate) async fn dial(&self, peer: &Peer, link: Link) -> io::Result<Connection> {
+        self.until_cleared().await;
         let started = Instant::now();
         let result = self.dial_urls(peer, link).await;
         if matches!(link, Link::Append | Link::Snapshot) {
@@ -68,16 +134,18 @@ impl Dialer {
 
     /// Dials `peer` at its URLs in the member list, then at those that it advertised in its last handshake.
     async fn dial_urls(&self, peer: &Peer, link: Link) -> io::Result<Connection> {
-        let members = self.state.members();
-        let urls = members.get(peer.id).map_or(&peer.added_as.peer_urls, |member| &member.peer_urls);
+        let registered = self.registered_urls(peer);
         let mut error =
             io::Error::new(io::ErrorKind::NotFound, format!("member {} has no valid peer URL", peer.id));
-        let mut urls = dialable_urls(urls, &peer.advertised_urls());
+        let mut urls = dialable_urls(&registered, &peer.advertised_urls());
         // The URL that worked last goes first.
         urls.sort_by_key(|url| peer.last_address(url.as_str()).is_none());
         for url in &urls {
             match self.dial_url(peer, link, url).await {
-                Ok(connection) => return Ok(connection),
+                Ok(connection) => {
+                    let is_registered = address::shares_address(&registered, &[url.to_string()]);
+                    return Ok(Connection { is_registered, ..connection });
+                }
                 Err(failed) => {
                     let kind = match failed.kind() {
                         // Like a version mismatch, a TLS rejection is logged even if the outage already was.
@@ -141,22 +209,32 @@ impl Dialer {
     }
 
     async fn handshake(&self, peer: &Peer, link: Link, stream: PeerStream) -> io::Result<Connection> {
-        let (reader, writer) = tokio::io::split(stream);
-        let mut reader = FrameReader::new(reader).counted_by(peer.metrics.received_bytes.clone());
-        let mut writer = FrameWriter::new(writer, peer.metrics.sent_bytes.clone());
-        let mut out = BytesMut::from(PREFACE);
-        let Identity { me, cluster, epoch, lineage, levels, peer_urls } = self.identity.clone();
+        self.admit(greet(stream, self.hello(peer.id, link, false), Some(&peer.metrics)).await?).await
+    }
+
+    fn hello(&self, to: MemberId, link: Link, is_probe: bool) -> Hello {
+        let Identity { me, cluster, epoch, lineage, levels, peer_urls, process_id, is_strict } =
+            self.identity.clone();
+        let list_index = self.state.members().changed_at().0;
+        let process =
+            Some(Process { id: process_id, list_index, is_away: self.is_away(), is_strict, is_probe });
         let (levels, directories) = (levels.get(), lineage.get());
-        Hello { cluster: cluster.0, from: me, to: peer.id, link, epoch, levels, peer_urls, directories }
-            .put(&mut out);
-        writer.send(&mut out).await?;
+        Hello { cluster: cluster.0, from: me, to, link, epoch, levels, peer_urls, directories, process }
+    }
+
+    async fn admit(&self, (greeting, reader, writer): Greeted) -> io::Result<Connection> {
         let refused = |why: &str| Err(io::Error::new(io::ErrorKind::ConnectionRefused, why.to_owned()));
-        let (welcome, peer_levels, directories) = Welcome::get(reader.next().await?)?;
+        let Greeting { welcome, levels: peer_levels, directories, process_id } = greeting;
+        let levels = self.identity.levels.get();
         match welcome {
             // Kvorum 0.1 accepts every level, so the dialer checks too.
             Welcome::Accepted if levels.is_compatible_with(peer_levels) => {
-                match lineage.admit(&self.host, directories).await? {
-                    true => Ok(Connection { reader, writer, peer_levels }),
+                // Kvorum 0.3 admits every address.
+                if self.identity.is_strict && process_id.is_none() && self.is_away() {
+                    return Err(self.unregistered());
+                }
+                match self.identity.lineage.admit(&self.host, directories).await? {
+                    true => Ok(Connection { reader, writer, peer_levels, process_id, is_registered: false }),
                     false => Err(other_restore()),
                 }
             }
@@ -175,8 +253,41 @@ impl Dialer {
                 self.exit.set_removed();
                 refused("this member has been removed from the cluster")
             }
+            Welcome::Unregistered => Err(self.unregistered()),
+            Welcome::Copy => {
+                self.exit.set_copied("a peer has found the member running at its registered address");
+                refused("this member is a copy")
+            }
         }
     }
+
+    fn is_away(&self) -> bool {
+        address::is_away(&self.state.members(), self.identity.me, &self.identity.peer_urls)
+    }
+
+    /// Like a version mismatch, this is logged even if the outage already was.
+    fn unregistered(&self) -> io::Error {
+        let Identity { me, peer_urls, .. } = &self.identity;
+        let urls = peer_urls.join(",");
+        let text = format!(
+            "the member list does not have this member at {urls}. If it has moved, run \
+             `member update {me} --peer-urls={urls}` on the cluster"
+        );
+        io::Error::new(io::ErrorKind::Unsupported, text)
+    }
+}
+
+async fn greet(stream: PeerStream, hello: Hello, metrics: Option<&PeerMetrics>) -> io::Result<Greeted> {
+    let (reader, writer) = tokio::io::split(stream);
+    let (mut reader, mut writer) = (FrameReader::new(reader), FrameWriter::new(writer));
+    if let Some(metrics) = metrics {
+        reader = reader.counted_by(metrics.received_bytes.clone());
+        writer = writer.counted_by(metrics.sent_bytes.clone());
+    }
+    let mut out = BytesMut::from(PREFACE);
+    hello.put(&mut out);
+    writer.send(&mut out).await?;
+    Ok((Greeting::get(reader.next().await?)?, reader, writer))
 }
 
 /// Appends the advertised URLs to those in the member list. An advertised URL can neither downgrade a TLS-only member

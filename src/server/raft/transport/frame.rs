@@ -43,17 +43,25 @@ pub(crate) struct FrameReader<R = ReadHalf<PeerStream>> {
 /// The sending half of a connection. Dropping it closes that direction.
 pub(crate) struct FrameWriter {
     to: WriteHalf<PeerStream>,
-    sent_bytes: IntCounter,
+    sent_bytes: Option<IntCounter>,
 }
 
 impl FrameWriter {
-    pub(crate) fn new(to: WriteHalf<PeerStream>, sent_bytes: IntCounter) -> Self {
-        Self { to, sent_bytes }
+    pub(crate) fn new(to: WriteHalf<PeerStream>) -> Self {
+        Self { to, sent_bytes: None }
+    }
+
+    /// Counts the bytes that are sent from now on.
+    pub(crate) fn counted_by(mut self, sent_bytes: IntCounter) -> Self {
+        self.sent_bytes = Some(sent_bytes);
+        self
     }
 
     /// Sends the frames and leaves `frames` empty.
     pub(crate) async fn send(&mut self, frames: &mut BytesMut) -> io::Result<()> {
-        self.sent_bytes.inc_by(frames.len() as u64);
+        if let Some(sent_bytes) = &self.sent_bytes {
+            sent_bytes.inc_by(frames.len() as u64);
+        }
         self.to.write_all_buf(frames).await?;
         // TLS may hold back the end of the last frame.
         self.to.flush().await

@@ -7,7 +7,8 @@ use futures::FutureExt;
 
 use crate::codec;
 use crate::transport::frame::{Frame, FrameReader};
-use crate::transport::message::{Hello, Propose, Refused, Reply, Request, SnapshotPart, Welcome};
+use crate::transport::message::{Greeting, Hello, Propose, Refused, Reply, Request, SnapshotPart};
+use crate::transport::repair_message::{RecordsReply, RepairRequest};
 
 /// Decodes each frame in `stream` as every kind of message. Returns the valid messages, encoded again.
 pub fn reencode_frames(stream: &[u8]) -> Vec<u8> {
@@ -29,8 +30,12 @@ pub fn reencode_frames(stream: &[u8]) -> Vec<u8> {
 fn reencode_link_message(frame: &Frame, out: &mut BytesMut) -> io::Result<()> {
     if let Ok(hello) = Hello::get(frame.clone()) {
         hello.put(out);
-    } else if let Ok((welcome, levels, directories)) = Welcome::get(frame.clone()) {
-        welcome.put(levels, &directories, out);
+    } else if let Ok(greeting) = Greeting::get(frame.clone()) {
+        greeting.put(out);
+    } else if let Ok(request) = RepairRequest::get(frame.clone()) {
+        request.put(out);
+    } else if let Ok(reply) = RecordsReply::get(frame.clone()) {
+        reply.put(out);
     } else if let Ok(refused) = Refused::get(frame.clone()) {
         refused.put(out);
     } else if let Ok(Propose { term, proposals }) = Propose::get(frame.clone()) {

@@ -15,6 +15,7 @@ use openraft::raft::{
 };
 use prost::Message;
 
+use super::address::Process;
 use super::frame::{Frame, put_frame};
 use super::lease_message::{LeaseReply, LeaseRequest};
 use crate::codec::{self, get_u8, get_u32, get_u64, invalid_data};
@@ -33,6 +34,9 @@ pub(crate) const NO_RESPONSE: u64 = 1;
 /// A peer that supports this level knows [`NO_RESPONSE`].
 pub(crate) const NO_RESPONSE_LEVEL: FeatureLevel = FeatureLevel(2);
 
+/// The addressee of a repair link whose dialer knows only a URL.
+pub(crate) const ANY_MEMBER: MemberId = MemberId(0);
+
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
@@ -44,6 +48,8 @@ pub(crate) enum Link {
     Snapshot = 3,
     /// A follower's proposals to the leader.
     Forward = 4,
+    /// What a damaged member lacks (see [`super::repair_message`]).
+    Repair = 5,
 }
 
 /// The first frame on every connection, after the preface.
@@ -60,9 +66,20 @@ pub(crate) struct Hello {
     pub peer_urls: Vec<String>,
     /// Kvorum 0.2 sends none, and ignores ours as trailing bytes.
     pub directories: Directories,
+    /// Kvorum 0.3 sends none, and ignores ours as trailing bytes.
+    pub process: Option<Process>,
 }
 
 /// The response to [`Hello`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Greeting {
+    pub welcome: Welcome,
+    pub levels: MemberLevels,
+    pub directories: Directories,
+    /// As [`Process::id`].
+    pub process_id: Option<u64>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Welcome {
     Accepted = 0,
@@ -76,6 +93,10 @@ pub(crate) enum Welcome {
     Incompatible = 5,
     /// The two members come from different restores of one snapshot. Kvorum 0.2 never gets this response.
     OtherRestore = 6,
+    /// The dialer is not at its registered address. Kvorum 0.3 gets neither this response nor the next.
+    Unregistered = 7,
+    /// Another process runs as the dialer, at its registered address.
+    Copy = 8,
 }
 
 /// A leader and its term.
@@ -83,6 +104,13 @@ pub(crate) enum Welcome {
 pub(crate) struct Leadership {
     pub leader: MemberId,
     pub term: u64,
+}
+
+/// What a member reports of its [`crate::node::fitness::Fitness`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PeerFitness {
+    pub is_fit: bool,
+    pub lacks_space: bool,
 }
 
 #[derive(Debug)]
@@ -102,6 +130,8 @@ pub(crate) enum Request {
     Lease(LeaseRequest),
     /// Asks which members the receiver can reach.
     Reachable,
+    /// Asks whether the receiver's storage is fit to lead.
+    Fitness,
     Ping,
     /// A request of this kind, from a later release.
     Unknown(u8),
@@ -124,6 +154,7 @@ pub(crate) enum Reply {
         last: Option<LogId>,
     },
     Reachable(Vec<MemberId>),
+    Fitness(PeerFitness),
     /// The responder's wall clock, in microseconds since 1970.
     Pong(i64),
     /// The vote of the receiver of a snapshot, after it was installed.
@@ -135,7 +166,7 @@ pub(crate) enum Reply {
     Unsupported,
 }
 
-mod kind {
+pub(super) mod kind {
     pub(crate) const HELLO: u8 = 1;
     pub(crate) const WELCOME: u8 = 2;
     pub(crate) const APPEND: u8 = 10;
@@ -152,6 +183,9 @@ mod kind {
     pub(crate) const UNSUPPORTED: u8 = 23;
     pub(crate) const LEASE: u8 = 24;
     pub(crate) const REACHABLE: u8 = 25;
+    pub(crate) const FITNESS: u8 = 26;
+    pub(crate) const REPAIR: u8 = 27;
+    pub(crate) const RECORDS: u8 = 28;
     pub(crate) const PROPOSE: u8 = 20;
     pub(crate) const REFUSED: u8 = 21;
     pub(crate) const SNAPSHOT_HEAD: u8 = 30;
@@ -165,7 +199,7 @@ impl Frame {
     }
 }
 
-fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
+pub(super) fn unexpected<T>(frame: &Frame, wanted: &str) -> io::Result<T> {
     Err(invalid_data(format!("expected {wanted}, received a message of kind {}", frame.kind)))
 }
 
@@ -179,7 +213,8 @@ impl Hello {
             codec::put_bytes(body, self.epoch.to_string().as_bytes());
             put_levels(body, self.levels);
             codec::put_bytes(body, self.peer_urls.join(",").as_bytes());
-            put_directories(body, &self.directories);
+            put_directories(body, &self.directories, self.process.is_some());
+            self.process.inspect(|process| put_process(body, process));
         });
     }
 
@@ -194,11 +229,13 @@ impl Hello {
             2 => Link::Control,
             3 => Link::Snapshot,
             4 => Link::Forward,
-            other => return Err(invalid_data(format!("link {other} is unknown; links 1 to 4 are known"))),
+            5 => Link::Repair,
+            other => return Err(invalid_data(format!("link {other} is unknown; links 1 to 5 are known"))),
         };
         let epoch = get_epoch(body)?;
         let (levels, peer_urls, directories) = (get_levels(body)?, get_urls(body)?, get_directories(body)?);
-        Ok(Self { cluster, from, to, link, epoch, levels, peer_urls, directories })
+        let process = body.has_remaining().then(|| get_process(body)).transpose()?;
+        Ok(Self { cluster, from, to, link, epoch, levels, peer_urls, directories, process })
     }
 }
 
@@ -232,8 +269,21 @@ fn get_urls(body: &mut Bytes) -> io::Result<Vec<String>> {
     Ok(String::from_utf8_lossy(&urls).split_terminator(',').take(URLS_MAX).map(str::to_owned).collect())
 }
 
-fn put_directories(body: &mut BytesMut, directories: &Directories) {
-    if !directories.is_empty() {
+fn put_process(body: &mut BytesMut, process: &Process) {
+    body.put_u64_le(process.id);
+    body.put_u64_le(process.list_index);
+    body.put_slice(&[process.is_away, process.is_strict, process.is_probe].map(u8::from));
+}
+
+fn get_process(body: &mut Bytes) -> io::Result<Process> {
+    let (id, list_index) = (get_u64(body)?, get_u64(body)?);
+    let mut flag = || get_u8(body).map(|byte| byte != 0);
+    Ok(Process { id, list_index, is_away: flag()?, is_strict: flag()?, is_probe: flag()? })
+}
+
+/// An empty list is left out if nothing follows it.
+fn put_directories(body: &mut BytesMut, directories: &Directories, is_followed: bool) {
+    if !directories.is_empty() || is_followed {
         body.put_u32_le(directories.len() as u32);
     }
     for (member, id) in directories {
@@ -254,30 +304,36 @@ fn get_directories(body: &mut Bytes) -> io::Result<Directories> {
     }
 }
 
-impl Welcome {
-    pub(crate) fn put(self, levels: MemberLevels, directories: &Directories, to: &mut BytesMut) {
+impl Greeting {
+    pub(crate) fn put(&self, to: &mut BytesMut) {
         put_frame(to, kind::WELCOME, 0, |body| {
-            body.put_u8(self as u8);
-            put_levels(body, levels);
-            put_directories(body, directories);
+            body.put_u8(self.welcome as u8);
+            put_levels(body, self.levels);
+            put_directories(body, &self.directories, self.process_id.is_some());
+            self.process_id.inspect(|id| body.put_u64_le(*id));
         });
     }
 
-    pub(crate) fn get(mut frame: Frame) -> io::Result<(Self, MemberLevels, Directories)> {
+    pub(crate) fn get(mut frame: Frame) -> io::Result<Self> {
         if frame.kind != kind::WELCOME {
             return unexpected(&frame, "a handshake response");
         }
-        let welcome = match get_u8(&mut frame.body)? {
-            0 => Self::Accepted,
-            1 => Self::OtherCluster,
-            2 => Self::OtherMember,
-            3 => Self::Removed,
-            4 => Self::OtherEpoch,
-            5 => Self::Incompatible,
-            6 => Self::OtherRestore,
+        let body = &mut frame.body;
+        let welcome = match get_u8(body)? {
+            0 => Welcome::Accepted,
+            1 => Welcome::OtherCluster,
+            2 => Welcome::OtherMember,
+            3 => Welcome::Removed,
+            4 => Welcome::OtherEpoch,
+            5 => Welcome::Incompatible,
+            6 => Welcome::OtherRestore,
+            7 => Welcome::Unregistered,
+            8 => Welcome::Copy,
             other => return Err(invalid_data(format!("unknown handshake response {other}"))),
         };
-        Ok((welcome, get_levels(&mut frame.body)?, get_directories(&mut frame.body)?))
+        let (levels, directories) = (get_levels(body)?, get_directories(body)?);
+        let process_id = body.has_remaining().then(|| get_u64(body)).transpose()?;
+        Ok(Self { welcome, levels, directories, process_id })
     }
 }
 
@@ -307,6 +363,7 @@ impl Request {
                 put_frame(to, kind::LEASE, id, |body| body.put_slice(&request.encode_to_vec()))
             }
             Self::Reachable => put_frame(to, kind::REACHABLE, id, |_| {}),
+            Self::Fitness => put_frame(to, kind::FITNESS, id, |_| {}),
             Self::Ping => put_frame(to, kind::PING, id, |_| {}),
             Self::Unknown(kind) => put_frame(to, *kind, id, |_| {}),
         }
@@ -330,6 +387,7 @@ impl Request {
             }
             kind::LEASE => Self::Lease(LeaseRequest::decode(body)?),
             kind::REACHABLE => Self::Reachable,
+            kind::FITNESS => Self::Fitness,
             kind::PING => Self::Ping,
             other => Self::Unknown(other),
         })
@@ -364,6 +422,9 @@ impl Reply {
             Self::Reachable(members) => put_frame(to, kind::REACHABLE, id, |body| {
                 members.iter().for_each(|member| body.put_u64_le(member.0));
             }),
+            Self::Fitness(fitness) => put_frame(to, kind::FITNESS, id, |body| {
+                body.put_slice(&[fitness.is_fit, fitness.lacks_space].map(u8::from));
+            }),
             Self::Pong(clock) => put_frame(to, kind::PING, id, |body| body.put_i64_le(*clock)),
             Self::Snapshot(vote) => put_frame(to, kind::SNAPSHOT, id, |body| codec::put_vote(body, vote)),
             Self::Stopped => put_frame(to, kind::STOPPED, id, |_| {}),
@@ -393,6 +454,9 @@ impl Reply {
             kind::REACHABLE => {
                 let members = (0..body.len().div_ceil(8)).map(|_| get_u64(body).map(MemberId));
                 Self::Reachable(members.collect::<io::Result<_>>()?)
+            }
+            kind::FITNESS => {
+                Self::Fitness(PeerFitness { is_fit: get_u8(body)? != 0, lacks_space: get_u8(body)? != 0 })
             }
             kind::PING => Self::Pong(get_u64(body)?.cast_signed()),
             kind::SNAPSHOT => Self::Snapshot(codec::get_vote(body)?),

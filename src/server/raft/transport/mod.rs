@@ -9,14 +9,16 @@
 //! | forward | A follower | Proposals |
 //! | append | The leader | Entries |
 //! | snapshot | The leader, when needed | One checkpoint |
+//! | repair | A damaged member | Records, or the whole state |
 //!
 //! ```text
-//! dialer:   PREFACE, Hello (cluster ID, both member IDs, link, epoch, feature levels, peer URLs)
-//! acceptor: Welcome (accepted | other cluster | other member | removed | other epoch | incompatible), feature levels
+//! dialer:   PREFACE, Hello (cluster ID, both member IDs, link, epoch, feature levels, peer URLs, process)
+//! acceptor: Greeting (accepted or why not, feature levels, process ID)
 //! then:     requests from the dialer, and responses from the acceptor
 //! ```
 
 pub(crate) mod accept;
+pub(crate) mod address;
 pub(crate) mod control;
 pub(crate) mod dial;
 pub(crate) mod forward;
@@ -26,5 +28,8 @@ pub(crate) mod lease_message;
 pub(crate) mod message;
 pub(crate) mod peer;
 pub(crate) mod peers;
+pub(crate) mod pieces;
 pub(crate) mod probes;
+pub(crate) mod repair_message;
 pub(crate) mod resolver;
+pub(crate) mod twin;

@@ -10,7 +10,7 @@ use kvorum_core::membership::rules::HEALTH_INTERVAL;
 use kvorum_core::types::MemberId;
 use kvorum_telemetry::metrics::PeerMetrics;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::control::Control;
@@ -22,6 +22,9 @@ const CLOCK_DRIFT_MAX: Duration = Duration::from_secs(1);
 
 /// etcd repeats its warning at this interval.
 const DRIFT_WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A copy that is forgotten is found again by its next probe.
+const COPIES_MAX: usize = 16;
 
 /// The health of the link to one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,12 +62,16 @@ pub(crate) struct Peer {
     health: Mutex<Health>,
     last_address: Mutex<Option<(String, SocketAddr)>>,
     advertised_urls: Mutex<Vec<String>>,
+    /// The latest processes that were found to be copies of this peer. `None` is one of Kvorum 0.3 or earlier.
+    copies: watch::Sender<Vec<Option<u64>>>,
 }
 
 #[derive(Default)]
 struct Health {
     active_since: Option<Instant>,
     levels: Option<MemberLevels>,
+    /// The process at the other end of the control link, if that was dialed at the registered address.
+    registered_process: Option<u64>,
     probes: Probes,
     /// From the start of the first to the end of the last of consecutive failed dials for entries or snapshots.
     failed_replication_dials: Option<Range<Instant>>,
@@ -86,6 +93,7 @@ impl Peer {
             health: Mutex::default(),
             last_address: Mutex::default(),
             advertised_urls: Mutex::default(),
+            copies: watch::Sender::default(),
         }
     }
 
@@ -116,6 +124,33 @@ impl Peer {
         self.advertised_urls.lock().clone()
     }
 
+    /// Records that the process `id` is a copy, and stops dialing it. Returns whether that is new.
+    pub(super) fn record_copy(&self, id: Option<u64>) -> bool {
+        self.advertised_urls.lock().clear();
+        self.copies.send_if_modified(|copies| {
+            let is_new = !copies.contains(&id);
+            if is_new {
+                copies.insert(0, id);
+                copies.truncate(COPIES_MAX);
+            }
+            is_new
+        })
+    }
+
+    pub(super) fn is_copy(&self, id: Option<u64>) -> bool {
+        self.copies.borrow().contains(&id)
+    }
+
+    pub(super) async fn until_copy(&self, id: Option<u64>) {
+        // This cannot fail, because `self` holds the sender.
+        let _ = self.copies.subscribe().wait_for(|copies| copies.contains(&id)).await;
+    }
+
+    /// Returns whether the control link leads to the registered address, and not to the process `id`.
+    pub(super) fn is_linked_to_other_than(&self, id: Option<u64>) -> bool {
+        self.health.lock().registered_process.is_some_and(|linked| Some(linked) != id)
+    }
+
     /// Records the address at which a handshake for `url` succeeded.
     pub(crate) fn set_last_address(&self, url: &str, at: SocketAddr) {
         *self.last_address.lock() = Some((url.to_owned(), at));
@@ -131,9 +166,9 @@ impl Peer {
         self.health.lock().levels
     }
 
-    pub(crate) fn on_connected(&self, levels: MemberLevels) {
-        *self.health.lock() =
-            Health { active_since: Some(Instant::now()), levels: Some(levels), ..Health::default() };
+    pub(crate) fn on_connected(&self, levels: MemberLevels, registered_process: Option<u64>) {
+        let (active_since, levels) = (Some(Instant::now()), Some(levels));
+        *self.health.lock() = Health { active_since, levels, registered_process, ..Health::default() };
         // etcd's text, which start scripts wait for.
         tracing::info!(peer = %self.id, "established TCP streaming connection with remote peer");
     }

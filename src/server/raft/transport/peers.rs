@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
 use kvorum_telemetry::metrics::Metrics;
@@ -12,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::control::{Control, ControlContext};
 use super::forward::{Forward, ForwardContext};
+use super::message::{PeerFitness, Reply, Request};
 use super::peer::{Peer, PeerState};
 use crate::node::tasks::Tasks;
 use crate::types::Membership;
@@ -97,6 +99,21 @@ impl Peers {
             .filter(|peer| peer.is_usable() && !peer.is_replication_blocked(link_timeout))
             .map(|peer| peer.id)
             .collect()
+    }
+
+    /// Returns the fitness of those of `members` that respond in time. It needs feature level 3.
+    pub(crate) async fn ask_fitness(
+        &self,
+        members: impl IntoIterator<Item = MemberId>,
+    ) -> BTreeMap<MemberId, PeerFitness> {
+        let ask = |id| async move {
+            let peer = self.get(id).filter(|peer| peer.control.is_up())?;
+            match peer.control.request(Request::Fitness, self.control.timing.election).await {
+                Ok(Reply::Fitness(fitness)) => Some((id, fitness)),
+                _ => None,
+            }
+        };
+        join_all(members.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     /// Returns the state of each peer, ordered by ID.

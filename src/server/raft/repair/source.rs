@@ -1,0 +1,87 @@
+//! Serves a damaged peer: records by their revision, or the whole applied state. Any member does, leader or not.
+
+use std::io;
+
+use bytes::BytesMut;
+use kvorum_core::types::Revision;
+use kvorum_state::apply::State;
+use kvorum_state::mvcc::RecordId;
+use kvorum_storage::checkpoint_stream;
+use tokio::time::timeout;
+
+use crate::codec::{self, invalid_data};
+use crate::host::Host;
+use crate::log::{Raft, current_state};
+use crate::node::vote::LatestVote;
+use crate::timing::Timing;
+use crate::transport::frame::{FrameReader, FrameWriter};
+use crate::transport::pieces::PieceSender;
+use crate::transport::repair_message::{Record, RecordsReply, RepairRequest};
+
+/// A request is for one chunk, which is far below both limits.
+const RECORDS_MAX: usize = 1 << 16;
+const REPLY_BYTES_MAX: usize = 8 << 20;
+
+pub(crate) struct RepairSource {
+    pub timing: Timing,
+    pub raft: Raft,
+    pub state: State,
+    pub latest_vote: LatestVote,
+    pub host: Host,
+}
+
+impl RepairSource {
+    pub(crate) async fn serve(&self, mut reader: FrameReader, mut writer: FrameWriter) -> io::Result<()> {
+        loop {
+            let request = RepairRequest::get(reader.next_unless_silent(self.timing.store_timeout()).await?)?;
+            if request.whole_state {
+                return self.send_state(&mut writer).await;
+            }
+            let (state, mut out) = (self.state.clone(), BytesMut::new());
+            self.host.spawn_blocking(move || read_records(&state, &request)).await??.put(&mut out);
+            timeout(self.timing.store_timeout(), writer.send(&mut out)).await??;
+        }
+    }
+
+    async fn send_state(&self, writer: &mut FrameWriter) -> io::Result<()> {
+        let mut current = timeout(self.timing.link_timeout(), current_state(&self.raft)).await??;
+        let (Some(state), Some(last), Some(vote)) =
+            (current.frozen.take(), current.last, self.latest_vote.get())
+        else {
+            return Err(io::Error::other("this member has applied no entry"));
+        };
+        let meta = codec::checkpoint_meta(&last, &current.membership);
+        tracing::info!(index = last.index + 1, "sending the state to a damaged member");
+        let sender = PieceSender { host: &self.host, timing: &self.timing, writer, has_pings: true };
+        let head = bytes::Bytes::copy_from_slice(&meta);
+        sender
+            .send(vote, head, move |out| checkpoint_stream::write(out, &meta, |out| state.write_to(out)))
+            .await
+    }
+}
+
+/// Returns the history ID and the import session, which together tell whose revisions these are.
+pub(super) fn history_of(state: &State) -> (u64, u64) {
+    (state.history().map_or(0, |history| history.id.get()), state.store().import_session())
+}
+
+fn read_records(state: &State, request: &RepairRequest) -> io::Result<RecordsReply> {
+    let ids: Vec<RecordId> =
+        request.records.iter().map(|record| (Revision(record.revision), record.subrevision)).collect();
+    if ids.len() > RECORDS_MAX || !ids.is_sorted() {
+        return Err(invalid_data(format!("a request must list at most {RECORDS_MAX} records, in order")));
+    }
+    let (store, (history, session)) = (state.store(), history_of(state));
+    // Either member may not have applied the entry that assigns the ID.
+    let is_other_history = history != request.history && history != 0 && request.history != 0;
+    if is_other_history || session != request.import_session {
+        return Ok(RecordsReply { records: Vec::new(), has_moved_on: session > request.import_session });
+    }
+    let found = store.read_records(&ids, REPLY_BYTES_MAX);
+    let compacted = store.compacted_revision();
+    let has_moved_on =
+        !found.is_incomplete && ids.iter().any(|id| id.0 < compacted && !found.records.contains_key(id));
+    let record =
+        |((revision, subrevision), body): (RecordId, _)| Record { revision: revision.0, subrevision, body };
+    Ok(RecordsReply { records: found.records.into_iter().map(record).collect(), has_moved_on })
+}

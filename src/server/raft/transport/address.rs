@@ -1,0 +1,108 @@
+//! Decides whether a process is at its member's *registered address*, which is a peer URL in the member list.
+//!
+//! A process that is *away* from it is either a member that has moved or a copy of one, and only the original can
+//! tell them apart, by running. [`super::twin`] looks for it. In strict mode no process is admitted while it is away.
+
+use kvorum_core::flags::HostUrl;
+use kvorum_core::membership::Members;
+use kvorum_core::types::MemberId;
+
+use super::message::Hello;
+
+/// What the dialing process says about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Process {
+    /// Random for each start. It is all that distinguishes a copy from its original.
+    pub id: u64,
+    /// The index of the last change of its member list.
+    pub list_index: u64,
+    /// By its own member list.
+    pub is_away: bool,
+    pub is_strict: bool,
+    /// It only wants to know which process responds.
+    pub is_probe: bool,
+}
+
+/// Returns whether the lists share a host and port. The scheme changes when a member turns TLS on or off.
+pub(crate) fn shares_address(listed: &[String], advertised: &[String]) -> bool {
+    let parse = |urls: &[String]| urls.iter().flat_map(|url| HostUrl::parse(url)).collect::<Vec<_>>();
+    let is_same = |listed: &HostUrl, url: &HostUrl| {
+        let [full, host] = [listed, url].map(|url| url.host().trim_end_matches('.').to_ascii_lowercase());
+        // SRV records add the cluster's domain to the name of a Pod, which includes its namespace.
+        let adds_domain =
+            host.ends_with(".svc") && full.strip_prefix(&host).is_some_and(|rest| rest.starts_with('.'));
+        listed.port() == url.port()
+            && (full == host || adds_domain || url.ip().is_some_and(|ip| listed.ip() == Some(ip)))
+    };
+    let advertised = parse(advertised);
+    parse(listed).iter().any(|listed| advertised.iter().any(|url| is_same(listed, url)))
+}
+
+/// Returns whether the list has `member` at other addresses only. Kvorum 0.1 advertises none.
+pub(crate) fn is_away(members: &Members, member: MemberId, advertised: &[String]) -> bool {
+    !advertised.is_empty()
+        && members.get(member).is_some_and(|member| !shares_address(&member.peer_urls, advertised))
+}
+
+/// Returns whether the dialer is away by the newer of its member list and `members`. A member that has missed an update
+/// of the leader's URLs would otherwise never admit the leader, and so never learn of the update.
+pub(crate) fn is_dialer_away(members: &Members, hello: &Hello) -> bool {
+    match hello.process {
+        Some(process) if process.list_index > members.changed_at().0 => process.is_away,
+        _ => is_away(members, hello.from, &hello.peer_urls),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_core::membership::Member;
+    use kvorum_core::types::LogIndex;
+
+    use super::super::message::Link;
+    use super::*;
+
+    #[test]
+    fn only_the_host_and_port_count() {
+        let listed = ["http://A.db:2380".to_owned(), "http://[::1]:2380".to_owned()];
+        let shares = |url: &str| shares_address(&listed, &["http://other:1".to_owned(), url.to_owned()]);
+        assert!(shares("https://a.db.:2380") && shares("http://[0:0::1]:2380"));
+        assert!(!shares("http://a.db:2381") && !shares("http://a.db.copy:2380") && !shares("invalid"));
+        let pod = ["http://db-0.db.prod.svc.cluster.local:1".to_owned()];
+        let shares = |host: &str| shares_address(&pod, &[format!("http://{host}:1")]);
+        assert!(shares("db-0.db.prod.svc") && !shares("db-0.db.test.svc") && !shares("db-0.db"));
+    }
+
+    #[test]
+    fn the_newer_member_list_decides() {
+        let mut members = Members::default();
+        let member = Member { id: MemberId(1), peer_urls: vec!["http://a:1".into()], ..Member::default() };
+        members.replace(LogIndex(5), vec![member]);
+        let is_away = |urls: &[&str], own_view: Option<(u64, bool)>| {
+            let process = own_view.map(|(list_index, is_away)| Process {
+                id: 1,
+                list_index,
+                is_away,
+                is_strict: false,
+                is_probe: false,
+            });
+            let hello = Hello {
+                cluster: 1,
+                from: MemberId(1),
+                to: MemberId(2),
+                link: Link::Control,
+                epoch: Default::default(),
+                levels: Default::default(),
+                peer_urls: urls.iter().map(|url| (*url).to_owned()).collect(),
+                directories: Default::default(),
+                process,
+            };
+            is_dialer_away(&members, &hello)
+        };
+        assert!(!is_away(&["http://a:1"], None) && !is_away(&[], None));
+        assert!(is_away(&["http://b:1"], None));
+        assert!(is_away(&["http://b:1"], Some((9, true))), "a copy of a member that is ahead");
+        assert!(is_away(&["http://b:1"], Some((4, false))), "it has stayed at an old address");
+        assert!(!is_away(&["http://b:1"], Some((9, false))), "this member has missed the update");
+        assert!(!is_away(&["http://a:1"], Some((4, true))), "the dialer has missed the update");
+    }
+}

@@ -1,0 +1,83 @@
+//! Finds copies of a data directory by probing the member's registered address (see [`super::address`]).
+//!
+//! The process that responds there is the member. Any other process with its ID is a copy, and leaves for good. Both
+//! sides look, because either may be unable to reach the address:
+//!
+//! - A process probes its own registered address before it opens a link, and again until it finds itself there.
+//! - A member that admits a dialer from another address probes the dialer's registered one, for as long as they are
+//!   connected. If another process responds, it closes the links and tells the dialer in the next handshake.
+//!
+//! A verdict always rests on a probe that began while the suspect was running. An old connection is no evidence: the
+//! member may have died there and restarted elsewhere since.
+
+use std::sync::Arc;
+
+use tokio::time::{sleep, sleep_until, timeout};
+
+use super::address;
+use super::dial::Dialer;
+use super::peer::Peer;
+
+/// The pauses between the probes of a process that advertises its registered address, in election timeouts.
+const PAUSES: [u32; 4] = [1, 4, 16, 64];
+
+/// Probes this member's registered address until the member stops, or has found its twin.
+pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
+    let (identity, timing) = (&dialer.identity, dialer.timing);
+    let (mut confirmed, mut failures) = (Vec::new(), 0);
+    loop {
+        let members = dialer.state.members();
+        // The copy of a sole member reaches no other process. Unrelated sole members also often share their IDs.
+        let own = members.get(identity.me).filter(|_| members.iter().count() > 1);
+        let Some(urls) = own.map(|own| &own.peer_urls).filter(|urls| **urls != confirmed) else {
+            dialer.own_address_checked.cancel();
+            sleep_until(dialer.host.next_tick(2 * timing.election)).await;
+            continue;
+        };
+        let is_away = address::is_away(&members, identity.me, &identity.peer_urls);
+        let probe = dialer.probe(identity.me, urls);
+        // A restarted Pod's own name may not resolve yet, which must not delay its return.
+        let wait = if is_away { timing.dial_timeout() } else { 2 * timing.heartbeat };
+        let found = tokio::select! {
+            biased;
+            found = probe => found,
+            never = async {
+                sleep(wait).await;
+                dialer.own_address_checked.cancel();
+                std::future::pending().await
+            } => never,
+        };
+        match found {
+            Some((_, id)) if id == Some(identity.process_id) => (confirmed, failures) = (urls.clone(), 0),
+            Some((url, _)) => return dialer.exit.set_copied(&format!("the member is running at {url}")),
+            None => {
+                dialer.own_address_checked.cancel();
+                let pause = PAUSES[failures.min(PAUSES.len() - 1)] * timing.election;
+                sleep(if is_away { timing.ping_interval() } else { pause }).await;
+                failures += 1;
+            }
+        }
+    }
+}
+
+/// Probes the registered address of `peer` once. Returns whether the process `id` is there, if any responds.
+pub(super) async fn check_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>) -> Option<bool> {
+    let urls = dialer.registered_urls(peer);
+    let (url, found) = timeout(dialer.timing.dial_timeout(), dialer.probe(peer.id, &urls)).await.ok()??;
+    if found != id && peer.record_copy(id) {
+        tracing::warn!(peer = %peer.id, %url, "refusing a copy of a member that is running at its registered address");
+    }
+    Some(found == id)
+}
+
+/// Resolves when the process `id`, which dialed from another address, turns out to be a copy of `peer`.
+pub(super) async fn watch_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>, advertised: &[String]) {
+    while !address::shares_address(&dialer.registered_urls(peer), advertised) {
+        match check_peer(dialer, peer, id).await {
+            Some(false) => return,
+            Some(true) => break,
+            None => sleep(dialer.timing.ping_interval()).await,
+        }
+    }
+    std::future::pending().await
+}
