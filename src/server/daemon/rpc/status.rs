@@ -149,7 +149,7 @@ pub(super) fn of_store(error: mvcc::Error) -> Status {
     match error {
         mvcc::Error::Compacted => compacted(),
         mvcc::Error::FutureRevision => future_revision(),
-        mvcc::Error::Storage => etcdserver(Code::Unavailable, &error.to_string()),
+        mvcc::Error::Storage => with_reason(Code::Unavailable, ReasonCode::Repairing, &error.to_string()),
     }
 }
 
@@ -246,6 +246,9 @@ pub(super) fn of_raft(error: raft::Error) -> Status {
             etcdserver(Code::Unknown, "request timed out, leader transfer took too long")
         }
         raft::Error::Stopped => stopped(),
+        raft::Error::SteppedAside => {
+            with_reason(Code::Unavailable, ReasonCode::SteppedAside, &error.to_string())
+        }
         raft::Error::MemoryExceeded { .. }
         | raft::Error::DeleteTooLarge { .. }
         | raft::Error::TooManyTombstones

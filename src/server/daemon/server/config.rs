@@ -64,6 +64,10 @@ pub struct Config {
     pub max_feature_level: FeatureLevel,
     /// Only whoever manages the membership may change it.
     pub managed_membership: bool,
+    #[doc(hidden)]
+    pub strict_peer_urls: bool,
+    #[doc(hidden)]
+    pub scrub_bytes_per_second: u64,
     /// `--kvorum-standby`
     pub standby: bool,
     /// `--kvorum-source-endpoints` and its credentials.
@@ -376,6 +380,8 @@ fn build(settings: &Settings) -> Result<Config, String> {
         corruption: corruption_checks(settings),
         hold_when_removed: settings.bool("kvorum-hold-when-removed"),
         managed_membership: settings.bool("kvorum-managed-membership"),
+        strict_peer_urls: settings.bool("kvorum-strict-peer-urls"),
+        scrub_bytes_per_second: settings.uint("kvorum-scrub-bytes-per-second"),
         standby: settings.bool("kvorum-standby"),
         migration_source: SourceConfig::read(settings)?,
         hold_when_refused: settings.bool("kvorum-hold-when-refused"),

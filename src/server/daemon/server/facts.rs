@@ -43,13 +43,16 @@ impl Facts for Running {
     }
 
     fn serializable_read(&self) -> Result<(), String> {
-        // The index is in memory, and a failed disk read stops the member.
+        // The index is in memory, and damage on the disk is repaired or stops the member.
         Ok(())
     }
 
     fn linearizable_read(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>> {
         Box::pin(async {
             let read = async {
+                if self.raft.has_stepped_aside() {
+                    return Err(raft::Error::SteppedAside);
+                }
                 self.raft.read_index().await?;
                 self.ready.cancelled().await;
                 if !self.raft.is_forwarding_blocked() {

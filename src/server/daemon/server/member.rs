@@ -1,13 +1,14 @@
 //! A running member: its storage, Raft node and background work.
 
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt;
 use kvorum_bootstrap::{self as bootstrap, Identity, Standing};
-use kvorum_client::{HistoryState, Link, Measured, Names, StandbyPhase, StandbyState};
+use kvorum_client::{HistoryState, Link, Measured, Names, RepairState, StandbyPhase, StandbyState};
 use kvorum_core::clock::{Clock, SystemClock, WallClock};
 use kvorum_raft::{self as raft, Handle};
 use kvorum_state::apply::{Applier, State};
@@ -21,6 +22,7 @@ use super::config::Config;
 use super::corruption::{Checker, Withdrawal};
 use super::facts::count_events;
 use super::run::{Ended, Error};
+use super::startup::StartFailure;
 use super::{compactor, publish, systemd};
 
 /// The events of one write may take this part of the memory limit.
@@ -33,6 +35,8 @@ pub(super) enum Waited {
     Withdrawn(Withdrawal),
     /// The leader lacks writes that this member has committed. The data stays usable for a recovery.
     Diverged(String),
+    /// The member is running in another process, at its registered address.
+    Copied(String),
 }
 
 /// The components that start once the member's identity is known.
@@ -57,10 +61,12 @@ impl Member {
         lineage: raft::Lineage,
         tls: kvorum_tls::Connector,
         metrics: &Metrics,
-    ) -> Result<Self, Error> {
-        let (wal, recovered) = wal::Wal::open(data.wal(), wal_options(config, metrics))?;
+    ) -> Result<Self, StartFailure> {
+        let (wal_path, options) = (data.wal().to_owned(), wal_options(config, metrics));
+        let (wal, recovered) = load(move || wal::Wal::open(&wal_path, options)).await??;
+        let (snap_path, keep) = (data.snap(), config.max_snapshots.unwrap_or(0));
         let checkpoints =
-            Checkpoints::open(&data.snap(), config.max_snapshots.unwrap_or(0)).map_err(Error::Checkpoints)?;
+            load(move || Checkpoints::open(&snap_path, keep)).await?.map_err(Error::Checkpoints)?;
         let applier = Applier::new();
         let state = applier.state();
         if config.standby {
@@ -78,7 +84,7 @@ impl Member {
             let bytes = usize::try_from(bytes / EVENT_MEMORY_DIVISOR).unwrap_or(usize::MAX);
             state.store().limit_events(bytes, move |events| count_events(&written, events));
         }
-        let raft = raft::start(raft::Start {
+        let start = raft::Start {
             me: identity.me,
             cluster: identity.cluster,
             epoch: identity.epoch.clone(),
@@ -105,9 +111,17 @@ impl Member {
                 watchers.notify(revision, events);
             }),
             peer_urls: config.advertise_peer.iter().map(ToString::to_string).collect(),
+            strict_peer_urls: config.strict_peer_urls,
+            scrub_bytes_per_second: config.scrub_bytes_per_second,
             names: names_of_peers(config),
             tls: tls.clone(),
             metrics: metrics.clone(),
+        };
+        let fetch = raft::CheckpointFetch::new(&start, initial_peer_urls(config));
+        let raft = load(move || raft::start(start)).await?.map_err(|error| {
+            let is_damaged =
+                matches!(&error, raft::StartError::Checkpoint(error) if error.kind() == io::ErrorKind::InvalidData);
+            StartFailure { error: error.into(), fetch: fetch.filter(|_| is_damaged).map(Box::new) }
         })?;
         if let Some(founders) = &identity.founders {
             raft.found(founders.clone()).await.map_err(Error::Founding)?;
@@ -159,7 +173,8 @@ impl Member {
                 id: format!("{:016x}", history.id),
                 since_revision: history.since_revision.0,
             }),
-            ..Standing::default()
+            repair: repair_state(raft.repair_status()),
+            stepped_aside: raft.has_stepped_aside(),
         };
         let state = self.state.clone();
         bootstrap::Running {
@@ -199,6 +214,7 @@ impl Member {
             }
             fault = self.raft.fault() => Err(fault.into()),
             reason = self.raft.diverged() => Ok(Waited::Diverged(reason)),
+            reason = self.raft.copied() => Ok(Waited::Copied(reason)),
             withdrawal = self.guard(config) => Ok(Waited::Withdrawn(withdrawal)),
             never = work => match never {},
         }
@@ -282,6 +298,30 @@ impl Member {
     }
 }
 
+/// Reads stored data on another thread, so that probes get a response meanwhile.
+async fn load<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    match tokio::task::spawn_blocking(read).await {
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        loaded => loaded.map_err(|error| raft::StartError::Thread(error.into()).into()),
+    }
+}
+
+fn initial_peer_urls(config: &Config) -> Vec<String> {
+    let members = config.first_start.members().into_iter();
+    members.flat_map(|members| members.urls().map(ToString::to_string).collect::<Vec<_>>()).collect()
+}
+
+fn repair_state(status: raft::RepairStatus) -> Option<RepairState> {
+    let raft::RepairStatus { damage, stalled_for, repairs, last_repaired } = status;
+    let has_found = repairs > 0 || !damage.is_empty();
+    has_found.then_some(RepairState {
+        damage,
+        stalled_seconds: stalled_for.as_secs(),
+        repairs,
+        last_repaired,
+    })
+}
+
 /// Returns a ballast for each volume. The last one is on the WAL's volume.
 pub(super) fn ballasts(config: &Config) -> Vec<Ballast> {
     std::iter::once(&config.data_dir)
@@ -298,6 +338,7 @@ fn wal_options(config: &Config, metrics: &Metrics) -> wal::Options {
         unsafe_no_fsync: config.unsafe_no_fsync,
         tail_bytes: (config.memory_bytes.unwrap_or(u64::MAX) / 32).min(default.tail_bytes as u64) as usize,
         ballast: ballasts(config).pop(),
+        waits_for_space: true,
         ..default
     }
 }

@@ -35,6 +35,7 @@ mod publish;
 mod run;
 mod socket;
 mod source;
+mod startup;
 mod systemd;
 mod tls;
 mod unread_body;

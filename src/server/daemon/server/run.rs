@@ -1,6 +1,7 @@
 //! The order in which a member starts and stops.
 
 use std::io;
+use std::time::Duration;
 
 use kvorum_bootstrap::{self as bootstrap, Founding};
 use kvorum_client::Names;
@@ -16,6 +17,7 @@ use super::descriptors::Budget;
 use super::facts::count_leader_changes;
 use super::listeners::Ports;
 use super::member::{Member, Waited, ballasts};
+use super::startup::Startup;
 use super::tls::MemberTls;
 
 /// How a run ended without an error.
@@ -57,7 +59,7 @@ pub enum Error {
 
 impl Error {
     /// Returns whether the data is corrupt or too new. Unlike an I/O error, a restart cannot fix that.
-    fn is_unreadable_data(&self) -> bool {
+    pub(super) fn is_unreadable_data(&self) -> bool {
         match self {
             Error::Log(error) => {
                 matches!(error, wal::Error::Corrupt { .. } | wal::Error::UnsupportedVersion(_))
@@ -113,21 +115,15 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
             return Ok(Ended::Stopped);
         }
     };
-    let (levels, lineage) = (founding.feature_levels(), founding.lineage());
-    let member =
-        match Member::start(&config, &data, &identity, levels, lineage, tls.connector, &metrics).await {
-            // Stay up and report the cause instead of crash looping.
-            Err(error) if error.is_unreadable_data() => {
-                let reason = error.to_string();
-                tokio::select! {
-                    () = founding.stay_out(&reason) => {}
-                    () = stop.cancelled() => {}
-                }
-                ports.close().await;
-                return Ok(Ended::Stopped);
-            }
-            started => started?,
-        };
+    let start = || {
+        let (levels, lineage) = (founding.feature_levels(), founding.lineage());
+        Member::start(&config, &data, &identity, levels, lineage, tls.connector.clone(), &metrics)
+    };
+    let startup = Startup { founding: &founding, election: config.election, stop: &stop };
+    let Some(member) = Box::pin(startup.run(start)).await? else {
+        ports.close().await;
+        return Ok(Ended::Stopped);
+    };
     if config.corruption.initial {
         member.checker.initial().await.map_err(Error::Inconsistent)?;
     }
@@ -137,8 +133,13 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     let epoch = &identity.epoch;
     tracing::info!(local_member_id = %identity.me, cluster_id = %identity.cluster, %epoch, "member started");
     let ended = member.wait(&config, &identity, &stop).await;
-    if let Ok(Waited::Withdrawn(Withdrawal(reason))) = &ended {
-        founding.withdraw(reason).await?;
+    match &ended {
+        Ok(Waited::Withdrawn(Withdrawal(reason))) => founding.withdraw(reason).await?,
+        Ok(Waited::Copied(reason)) => {
+            member.raft.shutdown(Duration::ZERO).await;
+            founding.mark_as_copy(reason).await?;
+        }
+        _ => {}
     }
     member.close_streams();
     if config.hold_when_removed && matches!(ended, Ok(Waited::Ended(Ended::Removed))) {
@@ -148,7 +149,9 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
     let reason = match &ended {
         Ok(Waited::Ended(Ended::Stopped)) => "shutdown requested".to_owned(),
         Ok(Waited::Ended(Ended::Removed)) => "removed from the cluster".to_owned(),
-        Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason)) => reason.clone(),
+        Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason) | Waited::Copied(reason)) => {
+            reason.clone()
+        }
         Err(error) => error.to_string(),
     };
     tracing::info!(reason, "stopping");
@@ -162,18 +165,22 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<Ended, Error
         _ => ports.refuse_grpc(),
     }
     member.raft.shutdown(config.request_timeout()).await;
-    if let Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason)) = &ended {
+    if let Ok(Waited::Withdrawn(Withdrawal(reason)) | Waited::Diverged(reason) | Waited::Copied(reason)) =
+        &ended
+    {
         founding.stopped();
         ports.go_back();
+        let is_copy = matches!(ended, Ok(Waited::Copied(_)));
         tokio::select! {
-            () = founding.stay_out(reason) => {}
+            () = founding.stay_copied(reason), if is_copy => {}
+            () = founding.stay_out(reason), if !is_copy => {}
             () = stop.cancelled() => {}
         }
     }
     ports.close().await;
     match ended? {
         Waited::Ended(ended) => Ok(ended),
-        Waited::Withdrawn(_) | Waited::Diverged(_) => Ok(Ended::Stopped),
+        Waited::Withdrawn(_) | Waited::Diverged(_) | Waited::Copied(_) => Ok(Ended::Stopped),
     }
 }
 
