@@ -195,3 +195,55 @@ fn a_migration_without_space_raises_the_alarm_and_completes_later() {
         assert!(volume.segment_bytes() > 0);
     });
 }
+
+async fn wait_for_stepped_aside(member: &Member, is_expected: bool) {
+    until("the member to step aside or return", PATIENCE, async || {
+        let state = member.state().await?;
+        holds(state.stepped_aside == is_expected, state)
+    })
+    .await;
+}
+
+#[test]
+fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::prepare(bench, plan(3, &[]));
+        let volume = Volume::start(bench, &mut cluster).await;
+        volume.wait_for_ballast().await;
+        let before = cluster.hand_over_to(0).await;
+        volume.fill(0);
+        wait_for_stepped_aside(&cluster.members[0], true).await;
+        let leader = cluster.next_leader(before, PATIENCE).await.leader;
+        // This is far more than the ballast and the WAL's spare files hold.
+        load(&cluster.members[leader], 300).await;
+        assert_eq!(alarms(cluster.members[leader].client()).await, []);
+        let full = &cluster.members[0];
+        assert!(full.log_text().contains("write-ahead log is waiting for free space"));
+        assert!(!full.client().ready().await.unwrap().healthy);
+        assert!(put(full.client(), 0, 1).await.unwrap_err().to_string().contains("stepped aside"));
+
+        fs::remove_file(volume.path.join("foreign")).unwrap();
+        wait_for_stepped_aside(full, false).await;
+        cluster.members[0].ready().await;
+        cluster.assert_equal_stores().await;
+    });
+}
+
+#[test]
+fn the_alarm_of_a_full_volume_clears_itself() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = Cluster::prepare(bench, plan(1, &[]));
+        let volume = Volume::start(bench, &mut cluster).await;
+        let member = &cluster.members[0];
+        volume.wait_for_ballast().await;
+        load(member, 20).await;
+        volume.fill(0);
+        expect_alarm(member).await;
+        fs::remove_file(volume.path.join("foreign")).unwrap();
+        until("the alarm to end", PATIENCE, async || {
+            holds(alarms(member.client()).await.is_empty(), "raised")
+        })
+        .await;
+        load(member, 2).await;
+    });
+}

@@ -1,4 +1,4 @@
-//! The storage engine in real processes: corrupt values, and reclaimed space.
+//! The storage engine in real processes: corrupt values below feature level 3, and reclaimed space.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -22,6 +22,8 @@ use crate::range_request;
 
 const LIMIT: Duration = Duration::from_secs(180);
 const CANARY: &str = "a value that will be damaged";
+/// From level 3 on, a member repairs damage instead (`repair.rs`).
+const NO_REPAIR: &str = "--kvorum-max-feature-level=2";
 
 fn etcdctl(member: &Member, arguments: &str) -> Output {
     let mut command = Command::new(tool("etcdctl"));
@@ -35,7 +37,7 @@ async fn compact(member: &Member, revision: i64) {
 
 /// Returns a running member whose canary has a flipped bit, in a segment with garbage, and the canary's revision.
 async fn damaged_member(bench: &Bench) -> (Cluster, i64) {
-    let flags = ["--snapshot-count=1", "--snapshot-catchup-entries=1"].map(String::from).into();
+    let flags = ["--snapshot-count=1", "--snapshot-catchup-entries=1", NO_REPAIR].map(String::from).into();
     let cluster = Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await;
     let member = &cluster.members[0];
     let write_until_saved = async |value: &str| {
@@ -138,7 +140,8 @@ fn a_leader_sends_no_snapshot_with_a_corrupt_value() {
 #[test]
 fn the_operator_replaces_a_member_with_a_corrupt_value() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let spec = format!("{{replicas: 3, snapshotCount: 5, pod: {{extraArgs: [{ALL_BY_LOG}]}}}}");
+        let spec =
+            format!("{{replicas: 3, snapshotCount: 5, featureLevel: 2, pod: {{extraArgs: [{ALL_BY_LOG}]}}}}");
         let mut local = Local::born(bench, &spec).await;
         let client = local.client(&[1]);
         put(&client, "canary", CANARY).await;

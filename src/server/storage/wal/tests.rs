@@ -820,3 +820,73 @@ fn a_flipped_bit_never_changes_a_compressed_entry() {
     // The other bytes are padding.
     assert!((HEADER_BYTES as usize..460).filter(is_detected).count() > 250);
 }
+
+fn scrub(wal: &Wal) {
+    let mut cursor = super::ScrubCursor::default();
+    while wal.scrub(&mut cursor, 500).is_some() {}
+}
+
+#[test]
+fn a_damaged_segment_is_found_and_goes_with_its_entries() {
+    for is_newest in [false, true] {
+        let disk = Forgetful::default();
+        let (wal, _) = open(&disk).unwrap();
+        write(&wal, vec![Record::Vote("vote".into())]);
+        (0..100).for_each(|index| write(&wal, vec![entry(index, 1)]));
+        scrub(&wal);
+        assert_eq!(wal.damage(), None);
+
+        let sequence = if is_newest { wal.index.lock().written.sequence } else { 1 };
+        disk.flip(&Path::new(FOLDER).join(file_name(sequence)), HEADER_BYTES as usize + 20);
+        scrub(&wal);
+        let through = wal.damage().unwrap().through.unwrap();
+        assert_eq!(through == 99, is_newest);
+        wal.append_lazily(Record::Purged { through, position: Bytes::new() });
+        wal.discard_damaged();
+        write(&wal, vec![entry(100, 1)]);
+        assert_eq!(wal.damage(), None);
+        drop(wal);
+
+        let (_, recovered) = open(&disk).unwrap();
+        assert_eq!(
+            (recovered.vote, recovered.first, recovered.last),
+            (Some("vote".into()), Some(through + 1), Some(100))
+        );
+    }
+}
+
+#[test]
+fn a_write_to_a_full_volume_waits_and_is_acknowledged_only_when_it_is_durable() {
+    for free_bytes in (0..12_000).step_by(1500) {
+        let disk = Forgetful::default();
+        disk.hold(1 << 20);
+        let options = Options { waits_for_space: true, ..small() };
+        let (wal, _, mut batcher) =
+            Wal::open_without_thread(Arc::new(disk.clone()), Path::new(FOLDER), options, || {}).unwrap();
+        let (sender, acknowledged) = channel();
+        disk.fill(free_bytes);
+        for index in 0..200 {
+            let sender = sender.clone();
+            wal.append(vec![entry(index, 1)], move |result| {
+                sender.send(result.map(|()| index).unwrap()).unwrap()
+            });
+            batcher.collect();
+            batcher.write_batch();
+        }
+        assert!(wal.is_waiting_for_space());
+        let durable: Vec<u64> = acknowledged.try_iter().collect();
+        let crashed = disk.copy_synced();
+        crashed.unfill();
+        assert!(open(&crashed).unwrap().1.last >= durable.last().copied());
+
+        disk.unfill();
+        while batcher.collect().is_some() {
+            batcher.write_batch();
+        }
+        assert!(durable.into_iter().chain(acknowledged.try_iter()).eq(0..200));
+        assert_eq!(
+            indexes(&open(&disk.copy_synced()).unwrap().0),
+            (0..200).map(|index| (index, 1)).collect::<Vec<_>>()
+        );
+    }
+}

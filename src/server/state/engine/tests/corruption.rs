@@ -76,11 +76,11 @@ fn a_flipped_bit_in_a_base_or_delta_is_detected_and_never_served() {
     flip_each_byte(&fs);
 }
 
-fn open(fs: &Forgetful) -> io::Result<Member> {
+pub(super) fn open(fs: &Forgetful) -> io::Result<Member> {
     Member::open(&Forgetful::default(), fs)
 }
 
-fn save(level: FeatureLevel, op: fn(u64) -> PutOp) -> Forgetful {
+pub(super) fn save(level: FeatureLevel, op: fn(u64) -> PutOp) -> Forgetful {
     let fs = Forgetful::default();
     let mut member = open(&fs).unwrap();
     apply(&mut member.applier, Command::RaiseFeatureLevel(level)).unwrap();

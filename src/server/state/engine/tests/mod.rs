@@ -7,6 +7,7 @@ mod compression;
 mod corruption;
 mod crash;
 mod member;
+mod repair;
 mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

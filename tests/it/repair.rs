@@ -1,0 +1,229 @@
+//! Real members find damage in their files and repair it, without a membership change.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use kvorum::client::{RepairState, Role, ServerState};
+use kvorum::feature::FeatureLevel;
+use kvorum::proto::etcdserverpb as pb;
+use kvorum::reason::ReasonCode;
+
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::call::{add_member, range, remove_member};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::edit;
+use crate::common::load::put_request;
+use crate::common::member::{Member, PATIENCE};
+use crate::common::wait::{holds, until};
+use crate::range_request;
+
+const LIMIT: Duration = Duration::from_secs(180);
+const VALUES: [&str; 3] = ["the first canary", "the second canary", "the third canary"];
+const SCRUB: &str = "--kvorum-scrub-bytes-per-second=1000000000";
+const NO_SCRUB: &str = "--kvorum-scrub-bytes-per-second=0";
+
+/// Returns a cluster in whose checkpoints each of `VALUES` is stored under its own text.
+async fn cluster(bench: &Bench, members: usize, scrub: &str) -> Cluster {
+    let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=2", scrub].map(String::from).into();
+    let cluster = Cluster::form(bench, Plan { members, flags, ..Plan::default() }).await;
+    cluster.members[0].wait_for_level(FeatureLevel::LATEST).await;
+    for (key, value) in VALUES.iter().enumerate() {
+        cluster.put(&key.to_string(), value).await;
+    }
+    for member in &cluster.members {
+        until("a checkpoint", PATIENCE, async || {
+            cluster.put("filler", "").await;
+            holds(edit::segment_with(&member.data_dir, VALUES[2]).is_some(), "none")
+        })
+        .await;
+    }
+    cluster
+}
+
+fn damage_value(member: &Member, value: &str) {
+    edit::flip(&edit::segment_with(&member.data_dir, value).unwrap(), value);
+}
+
+async fn repair_of(member: &Member, is_expected: impl Fn(&RepairState) -> bool) -> RepairState {
+    until(&format!("the repair of {}", member.name), PATIENCE, async || {
+        let repair = member.state().await?.repair.unwrap_or_default();
+        holds(is_expected(&repair), &repair).map(|()| repair)
+    })
+    .await
+}
+
+async fn repaired(member: &Member, repairs: u64) -> String {
+    repair_of(member, |repair| repair.repairs >= repairs && repair.damage.is_empty()).await.last_repaired
+}
+
+/// Restarts all members, so that the values come from their files.
+async fn assert_intact(cluster: &mut Cluster) {
+    cluster.members.iter_mut().for_each(Member::kill);
+    cluster.start().await;
+    for member in &cluster.members {
+        for (key, value) in VALUES.iter().enumerate() {
+            assert_eq!(range(member.client(), &range_request(&key.to_string())).await.kvs[0].value, value);
+        }
+        assert_eq!(member.state().await.unwrap().repair, None);
+    }
+    cluster.assert_equal_stores().await;
+}
+
+#[test]
+fn the_scrub_repairs_a_different_value_on_each_member() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 3, SCRUB).await;
+        cluster.members.iter().zip(VALUES).for_each(|(member, value)| damage_value(member, value));
+        for member in &cluster.members {
+            assert!(repaired(member, 1).await.contains(".segment: checksum mismatch"));
+            let metrics = member.client().http_get("/metrics").await.unwrap();
+            assert!(metrics.text().contains("kvorum_storage_repairs_total{kind=\"segment\"} 1\n"));
+        }
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn the_scrub_repairs_a_lost_segment_a_checkpoint_and_the_wal() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 3, SCRUB).await;
+        let [first, second, third] = &cluster.members[..] else { unreachable!() };
+        fs::remove_file(edit::segment_with(&first.data_dir, VALUES[0]).unwrap()).unwrap();
+        edit::damage_log(&third.data_dir, VALUES[0]);
+        until("a damaged checkpoint to be found", PATIENCE, async || {
+            // A later checkpoint may replace the damaged one before the scrub reads it.
+            let newest = edit::checkpoint_with(&second.data_dir, "KVORUMCP");
+            newest.inspect(|newest| edit::flip(newest, "KVORUMCP"));
+            second.state().await?.repair.ok_or_else(String::new)
+        })
+        .await;
+        assert!(repaired(first, 1).await.ends_with("the file is missing"));
+        assert!(repaired(third, 1).await.starts_with("WAL segment"));
+        until("an intact checkpoint", PATIENCE, async || {
+            holds(edit::checkpoint_with(&second.data_dir, "KVORUMCP").is_some(), "none")
+        })
+        .await;
+        assert!(repaired(second, 1).await.starts_with("checkpoint"));
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_write_that_needs_a_damaged_value_waits_for_the_repair_and_the_leader_hands_over() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 3, NO_SCRUB).await;
+        let leader = cluster.leadership().await.leader;
+        let member = &cluster.members[leader];
+        damage_value(member, VALUES[0]);
+        let write = pb::PutRequest { prev_kv: true, ignore_value: true, ..put_request("0", "") };
+        assert_eq!(member.client().put(&write).await.unwrap().prev_kv.unwrap().value, VALUES[0]);
+        repaired(member, 1).await;
+        assert!(member.log_text().contains("storage is damaged or full; giving up leadership"));
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_damaged_leader_does_not_stop_a_replacement() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 3, NO_SCRUB).await;
+        cluster.hand_over_to(0).await;
+        damage_value(&cluster.members[0], VALUES[1]);
+        let client = cluster.members[1].client().clone();
+        let old = cluster.members[2].id().await;
+        cluster.members.remove(2).kill();
+        remove_member(&client, old).await;
+        add_member(&client, &cluster.place_joining().peer_url, Role::Voter).await;
+        cluster.start().await;
+        repaired(&cluster.members[0], 1).await;
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_member_that_cannot_load_its_checkpoint_fetches_one_and_keeps_its_id() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 3, NO_SCRUB).await;
+        let id = cluster.members[0].id().await;
+        for extension in ["checkpoint", "segment"] {
+            let member = &mut cluster.members[0];
+            member.stop().await;
+            let files = edit::snap_files(&member.data_dir, extension);
+            files.iter().for_each(|file| fs::write(file, "damaged").unwrap());
+            member.start();
+            member.ready().await;
+            assert!(repaired(member, 1).await.contains(extension));
+            assert_eq!(member.id().await, id);
+        }
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_sole_member_reports_a_damaged_value_and_serves_the_rest() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 1, SCRUB).await;
+        let member = &cluster.members[0];
+        damage_value(member, VALUES[0]);
+        repair_of(member, |repair| repair.damage.contains("checksum mismatch")).await;
+        let refused = member.client().range(&range_request("0")).await.unwrap_err();
+        assert_eq!(refused.text(), Some("etcdserver: cannot read a value from this member's disk"));
+        assert_eq!(range(member.client(), &range_request("1")).await.kvs[0].value, VALUES[1]);
+
+        // The damage ends with the last revision that has the value.
+        let revision = cluster.put("0", VALUES[0]).await;
+        member.client().compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        repaired(member, 1).await;
+        assert_intact(&mut cluster).await;
+    });
+}
+
+#[test]
+fn a_sole_member_stops_at_a_write_that_needs_a_damaged_value() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 1, NO_SCRUB).await;
+        let member = &mut cluster.members[0];
+        damage_value(member, VALUES[0]);
+        let write = pb::PutRequest { ignore_value: true, ..put_request("0", "") };
+        member.client().put(&write).await.unwrap_err();
+        assert!(!member.end().await.success());
+        member.start();
+        until("state safe", PATIENCE, async || {
+            let state = member.state().await?;
+            holds(
+                (state.state, state.reason_code) == (ServerState::Safe, Some(ReasonCode::DataCorrupt)),
+                state,
+            )
+        })
+        .await;
+    });
+}
+
+/// A lease on a file makes every other process wait when it opens the file, as a slow disk would.
+#[test]
+fn probes_get_a_response_while_a_start_waits_for_the_disk() {
+    const HOLD_LEASE: &str = r#"$| = 1; $SIG{IO} = sub { print "opened\n" }; open(F, "+<", $ARGV[0]) or die $!;
+        fcntl(F, 1024, 1) or die $!; print "held\n"; <STDIN>"#;
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let mut cluster = cluster(bench, 1, NO_SCRUB).await;
+        let member = &mut cluster.members[0];
+        let segment = edit::segment_with(&member.data_dir, VALUES[0]).unwrap();
+        for file in [segment, member.data_dir.join("member/wal/0000000000000001.log")] {
+            member.stop().await;
+            let mut perl = Command::new("perl");
+            perl.args(["-e", HOLD_LEASE]).arg(file).stdin(Stdio::piped()).stdout(Stdio::piped());
+            let mut holder = perl.spawn().unwrap();
+            let mut lines = BufReader::new(holder.stdout.take().unwrap()).lines().map(Result::unwrap);
+            assert_eq!(lines.next().unwrap(), "held");
+            member.start();
+            assert_eq!(lines.next().unwrap(), "opened");
+            assert_eq!(member.client().http_get("/livez").await.unwrap().code, 200);
+            assert_eq!(member.state().await.unwrap().state, ServerState::Starting);
+            // Waiting closes its input, which ends the lease.
+            holder.wait().unwrap();
+            member.ready().await;
+        }
+    });
+}
