@@ -271,7 +271,7 @@ impl Checker {
         let applied = self.applied_soon(question.applied).await;
         let session = self.state.comparable_session(question.applied)?;
         let store = self.state.store().clone();
-        let hash = tokio::task::spawn_blocking(move || store.hash_anew(question.revision)).await.ok()?;
+        let hash = run_hash(move || store.hash_anew(question.revision)).await.ok()?;
         match hash {
             _ if self.state.store().import_session() != session => None,
             Ok((hash, _)) => Some(Data::Hash { hash: hash.hash, compacted: hash.compact_revision }),
@@ -329,4 +329,17 @@ impl Checker {
         let Revision(revision) = round.question.revision;
         *self.notes.compared.lock() = Some(Compared { agreement, revision, detail });
     }
+}
+
+/// Hashes the whole store. Any caller on the peer port can ask for that, so only two hashes run at a time.
+async fn run_hash<T: Send + 'static>(
+    hash: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, tokio::task::JoinError> {
+    static HASHES: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
+    let permit = HASHES.acquire().await;
+    tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        hash()
+    })
+    .await
 }

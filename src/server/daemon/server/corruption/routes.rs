@@ -60,7 +60,7 @@ async fn hash_kv(State(checker): State<Checker>, method: Method, body: Bytes) ->
         return plain(StatusCode::BAD_REQUEST, "error unmarshalling request\n");
     };
     let store = checker.state.store().clone();
-    let hash = tokio::task::spawn_blocking(move || store.hash_kv(Revision(request.revision))).await;
+    let hash = super::run_hash(move || store.hash_kv(Revision(request.revision))).await;
     let (hash, now) = match hash {
         Ok(Ok(hash)) => hash,
         Ok(Err(error)) => return plain(StatusCode::BAD_REQUEST, format!("mvcc: {error}\n")),
