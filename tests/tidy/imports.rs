@@ -27,6 +27,7 @@ const RAFT_LAYERS: &[&str] = &[
     "log",
     "election",
     "replication",
+    "repair",
     "membership",
     "requests",
     "recovery",

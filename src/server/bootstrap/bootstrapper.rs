@@ -348,6 +348,13 @@ impl Bootstrapper {
         }
     }
 
+    /// Leaves state `safe` for another attempt to start Raft, after the data has been repaired.
+    #[doc(hidden)]
+    pub fn resume_start(&self) {
+        self.local.directory.forget_position();
+        self.local.set_report(ServerState::Starting, "the member is starting", Vec::new());
+    }
+
     /// Reports that Raft has stopped.
     pub fn stopped(&self) {
         self.local.set_stopped();

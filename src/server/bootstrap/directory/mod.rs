@@ -8,7 +8,7 @@
 //! | Data directory ID | A member from its wiped or replaced volume | A random number, at the first write | A wipe or a restore. A copy keeps it | The handshake, bootstrap grants, recovery tokens |
 //! | Epoch | A cluster before and after a recovery or restore | A counter, and the plan ID or the snapshot's fingerprint | Each recovery, restore or conversion | The handshake, and every Raft connection |
 //! | Lineage | Two restores of one snapshot with the same flags | The data directory IDs of the restored members | Each restored member that connects | Every Raft connection |
-//! | History ID | Revision histories | A replicated entry; it is not stored here | A restore, or a recovery that may lose writes | The backup tools |
+//! | History ID | Revision histories | A random number in the log, not stored here | A restore, or a new cluster with the same flags | The backup tools |
 //!
 //! None of them tells a copied directory from its original. Raft does that by address, and `identity` stores the mark.
 

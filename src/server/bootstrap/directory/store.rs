@@ -103,6 +103,10 @@ impl MemberDirectory {
         self.with_identity(self.on_disk.read().clone())
     }
 
+    pub(crate) fn forget_position(&self) {
+        *self.on_disk.write() = Position::default();
+    }
+
     /// Durably makes a joining or restored member part of its cluster.
     pub(crate) fn enter_cluster(&self) -> Result<(), DiskError> {
         if let Some(document) = self.document() {

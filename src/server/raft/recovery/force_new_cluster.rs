@@ -19,7 +19,6 @@ use kvorum_core::recovery::LogId;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{Command, Envelope, ProposalId};
 use kvorum_state::engine;
-use kvorum_storage::Checkpoints;
 use kvorum_storage::fs::Fs;
 use kvorum_storage::wal::{Entry, Look, Record};
 
@@ -60,9 +59,7 @@ impl RaftFiles {
         let checkpoint = file.as_ref().map(checkpoint::meta).transpose()?;
         salvage::repair(&self.fs, &self.wal, checkpoint.as_ref(), anew.last)?;
         // This must follow the repair, because an older checkpoint is current only together with the log.
-        if !checkpoints.latest().is_ok_and(|latest| latest == file) {
-            Checkpoints::drop_newer_at(&self.snap, file.map(|file| file.position))?;
-        }
+        checkpoints.drop_newer(file.map(|file| file.position))?;
         rewrite_wal(Arc::clone(&self.fs), &self.wal, checkpoint.unwrap_or_default(), anew)
     }
 }
