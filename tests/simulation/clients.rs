@@ -108,7 +108,7 @@ async fn write(
         Ok(Ok(Outcome::Put(result))) => Some(result.revision),
         Ok(Ok(Outcome::Txn(result))) => Some(result.revision).filter(|_| result.succeeded),
         Ok(Err(Error::Rejected(Rejection::LeaseNotFound))) => None,
-        Ok(Err(Error::Rejected(Rejection::NoSpace))) => {
+        Ok(Err(Error::Rejected(Rejection::NoSpace) | Error::SteppedAside)) => {
             log(format_args!("write {name} refused: no space"));
             space::check_refusal(server.id);
             None

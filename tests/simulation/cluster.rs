@@ -87,6 +87,10 @@ impl Cluster {
                 self.term = status.term;
                 count("leader elected");
             }
+            world.history.compacted = machine
+                .state()
+                .map_or(Revision(0), |state| state.store().compacted_revision())
+                .max(world.history.compacted);
             has_leader |= status.is_leader();
             running += u64::from(!machine.is_paused);
         }
@@ -230,6 +234,11 @@ fn check_exit(id: Id, exit: Exit) {
             }
             world.machines.entry(id).and_modify(|machine| machine.is_removed = true);
         }),
+        Exit::Refetched => count("checkpoint fetched at a start"),
+        Exit::Failed(reason) if damage::needs_whole_state(id) => {
+            log(format_args!("m{id} failed: {reason}"));
+            count("restart for a damaged value that the peers have compacted");
+        }
         Exit::Copied => copies::mark(id),
         Exit::Unstarted(reason) if damage::excuse_failed_start(id) || space::excuses_failed_start(id) => {
             log(format_args!("m{id} cannot start: {reason}"));

@@ -248,6 +248,15 @@ pub(crate) fn excuse_failed_start(id: Id) -> bool {
     is_present
 }
 
+/// Returns whether the member may wait for a record that a peer has compacted. It then restarts to fetch the whole state.
+pub(crate) fn needs_whole_state(id: Id) -> bool {
+    world(|world| {
+        let machine = &world.machines[&id];
+        let revision = machine.state().filter(|_| machine.was_damaged).map(|state| state.store().revision());
+        revision.is_some_and(|revision| revision < world.history.compacted)
+    })
+}
+
 /// Requires that all members become intact. Without a scrub, the hashes now read their values.
 pub(crate) fn check_repair(cluster: &mut Cluster) {
     let is_intact = |machine: &Machine| machine.damage.is_none();

@@ -48,6 +48,8 @@ pub(crate) struct History {
     /// The events of each revision after [`EMPTY`], and the keys that result.
     revisions: Vec<(Vec<Event>, BTreeMap<Bytes, KeyValue>)>,
     writes: u64,
+    /// The highest revision that any member has compacted.
+    pub compacted: Revision,
     applied_at: BTreeMap<String, Revision>,
     /// Writes whose clients still wait, or have just given up.
     unsent: BTreeMap<String, Unsent>,

@@ -13,7 +13,10 @@ use kvorum_core::clock::WallClock;
 use kvorum_core::membership::Member;
 use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
-use kvorum_raft::{FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start};
+use kvorum_raft::{
+    CheckpointFetch, FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start,
+    StartError,
+};
 use kvorum_state::apply::{Applier, State};
 use kvorum_state::watch::Hub;
 use kvorum_storage::Checkpoints;
@@ -57,23 +60,50 @@ pub(crate) async fn run(id: Id) -> turmoil::Result {
             spawn_local(accept(listener, server.clone()));
             pausable(id, serve(server)).await
         }
-        Err(error) => Exit::Unstarted(error.to_string()),
+        Err(exit) => exit,
     };
     machine(id, |machine| machine.exit = Some(exit));
     std::future::pending().await
 }
 
-async fn start(id: Id) -> Result<Server, Box<dyn Error>> {
+fn unstarted(error: impl ToString) -> Exit {
+    Exit::Unstarted(error.to_string())
+}
+
+async fn start(id: Id) -> Result<Server, Exit> {
     let (size, fs) = (config().size, machine(id, |machine| machine.disk.mount()));
-    let options = options(id, fs, Path::new(WAL_DIRECTORY), Path::new(SNAP_DIRECTORY))?;
+    let options = options(id, fs, Path::new(WAL_DIRECTORY), Path::new(SNAP_DIRECTORY)).map_err(unstarted)?;
     let state = options.applier.state();
     let hub = Hub::new(state.store().clone());
     let options = Start { on_applied: on_applied(id, hub.clone()), ..options };
-    let raft = kvorum_raft::start_simulated(options, Arc::new(SimulatedHost(id))).await?;
+    let initial_urls = (1..=size).flat_map(|id| record(id, false).peer_urls).collect();
+    let fetch = CheckpointFetch::simulated(&options, initial_urls, Arc::new(SimulatedHost(id)));
+    let raft = match (kvorum_raft::start_simulated(options, Arc::new(SimulatedHost(id))).await, fetch) {
+        (Err(StartError::Checkpoint(error)), Some(fetch)) if error.kind() == io::ErrorKind::InvalidData => {
+            return Err(refetch(id, &fetch, &error).await);
+        }
+        (result, _) => result.map_err(unstarted)?,
+    };
     if id <= size {
-        raft.found((1..=size).map(|id| record(id, false)).collect()).await?;
+        raft.found((1..=size).map(|id| record(id, false)).collect()).await.map_err(unstarted)?;
     }
     Ok(Server { id, raft, state, hub })
+}
+
+/// Replaces a damaged checkpoint with a peer's state, and retries until that succeeds.
+async fn refetch(id: Id, fetch: &CheckpointFetch, damage: &io::Error) -> Exit {
+    trace::log(format_args!("cannot load the checkpoint: {damage}"));
+    if !machine(id, |machine| machine.was_damaged) {
+        return unstarted(damage);
+    }
+    while let Err(error) = fetch.run().await {
+        trace::log(format_args!("cannot fetch a checkpoint: {error}"));
+        if machine(id, |machine| machine.is_stopping || machine.disk.may_have_failed) {
+            return Exit::Stopped;
+        }
+        sleep(config().timing.election).await;
+    }
+    Exit::Refetched
 }
 
 /// Opens the WAL and starts its writer. The options have no observer of applied entries.
@@ -149,6 +179,7 @@ async fn serve(server: Server) -> Exit {
     let serving = Serving { status: raft.subscribe(), state: server.state.clone() };
     machine(id, |machine| machine.serving = Some(serving));
     spawn_local(pausable(id, compact(server.state.clone())));
+    spawn_local(pausable(id, count_reports(server.clone())));
     if copies::member_on(id) == id {
         spawn_local(pausable(id, admin::run(server.clone())));
         clients::spawn(&server);
@@ -164,8 +195,29 @@ async fn serve(server: Server) -> Exit {
     tokio::select! {
         () = stop => Exit::Stopped,
         () = raft.removed() => Exit::Removed,
+        _ = raft.copied() => Exit::Copied,
         fault = raft.fault() => Exit::Failed(fault.to_string()),
         reason = raft.diverged() => trace::fail("durability", reason),
+    }
+}
+
+/// Counts what the member reports about its storage, and checks that it has a cause.
+async fn count_reports(Server { id, raft, .. }: Server) {
+    let (mut repairs, mut had_stepped_aside) = (0, false);
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let (status, has_stepped_aside) = (raft.repair_status(), raft.has_stepped_aside());
+        if !status.damage.is_empty()
+            && !machine(id, |machine| machine.was_damaged || machine.disk.may_have_failed)
+        {
+            trace::fail("repair", format_args!("m{id} reports damage on an intact disk: {}", status.damage));
+        }
+        if std::mem::replace(&mut repairs, status.repairs) < status.repairs {
+            count("damage repaired by a running member");
+        }
+        if std::mem::replace(&mut had_stepped_aside, has_stepped_aside) != has_stepped_aside {
+            count(if has_stepped_aside { "member stepped aside" } else { "member returned with free space" });
+        }
     }
 }
 

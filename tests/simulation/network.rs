@@ -63,13 +63,19 @@ pub(crate) enum ConnectionState {
     Blackholed,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    Dialer,
+    Acceptor,
+}
+
 pub(crate) struct Connection {
     pub dialer: Id,
     pub acceptor: Id,
     pub state: ConnectionState,
     stalled_since: Option<Duration>,
-    /// Has an entry for each end that is open.
-    readers: BTreeMap<Id, Option<Waker>>,
+    /// Has an entry for each end that is open. Both can be on one machine, which probes its own address.
+    readers: BTreeMap<End, Option<Waker>>,
 }
 
 #[derive(Default)]
@@ -125,6 +131,7 @@ impl Network {
 pub(crate) struct Stream {
     tcp: TcpStream,
     key: SocketAddr,
+    end: End,
     own: Id,
     peer: Id,
 }
@@ -145,19 +152,19 @@ impl Stream {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let tcp = TcpStream::connect(address).await?;
-        Ok(Self::new(tcp.local_addr()?, tcp, own, peer))
+        Ok(Self::new(tcp.local_addr()?, End::Dialer, tcp, own, peer))
     }
 
     pub(crate) fn accept(own: Id, tcp: TcpStream, from: SocketAddr) -> Self {
-        Self::new(from, tcp, own, id_at(from))
+        Self::new(from, End::Acceptor, tcp, own, id_at(from))
     }
 
-    fn new(key: SocketAddr, tcp: TcpStream, own: Id, peer: Id) -> Self {
-        let (dialer, acceptor) = if id_at(key) == own { (own, peer) } else { (peer, own) };
+    fn new(key: SocketAddr, end: End, tcp: TcpStream, own: Id, peer: Id) -> Self {
+        let (dialer, acceptor) = if end == End::Dialer { (own, peer) } else { (peer, own) };
         let (state, readers) = (ConnectionState::Open, BTreeMap::new());
         let new = Connection { dialer, acceptor, state, stalled_since: None, readers };
-        world(|world| world.network.connections.entry(key).or_insert(new).readers.insert(own, None));
-        Self { tcp, key, own, peer }
+        world(|world| world.network.connections.entry(key).or_insert(new).readers.insert(end, None));
+        Self { tcp, key, end, own, peer }
     }
 }
 
@@ -166,7 +173,7 @@ impl Drop for Stream {
         world(|world| {
             let connections = &mut world.network.connections;
             let readers = &mut connections.get_mut(&self.key).expect("this end is open").readers;
-            readers.remove(&self.own);
+            readers.remove(&self.end);
             if readers.is_empty() {
                 connections.remove(&self.key);
             }
@@ -184,7 +191,7 @@ impl AsyncRead for Stream {
             ready!(world.poll_running(self.own, context));
             let is_cut = world.network.is_cut(self.peer, self.own);
             let connection = world.network.connections.get_mut(&self.key).expect("this end is open");
-            connection.readers.insert(self.own, Some(context.waker().clone()));
+            connection.readers.insert(self.end, Some(context.waker().clone()));
             match connection.state {
                 ConnectionState::Reset => Poll::Ready(Err(io::ErrorKind::ConnectionReset)),
                 _ if is_cut => Poll::Pending,

@@ -86,7 +86,8 @@ impl Config {
     pub(crate) fn with_self_repair(self, rng: &mut StdRng) -> Self {
         Self {
             disk_bytes: Some(pick(rng, &[SMALL_DISK_BYTES, SMALL_DISK_BYTES, 1 << 30])),
-            scrub_bytes_per_second: pick(rng, &[0, 64 << 10, 2 << 20, 2 << 20]),
+            // A pass takes at least as long as reading 128 MiB.
+            scrub_bytes_per_second: pick(rng, &[0, 16 << 20, 64 << 20, 64 << 20]),
             is_strict: rng.random(),
             ..self
         }
@@ -119,8 +120,9 @@ pub(crate) enum Exit {
     Stopped,
     Removed,
     /// It has found its twin.
-    #[expect(dead_code, reason = "Raft does not report a twin yet")]
     Copied,
+    /// It has replaced a damaged checkpoint, and starts over.
+    Refetched,
     /// It could not open its data.
     Unstarted(String),
     Failed(String),
