@@ -112,6 +112,7 @@ pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Resul
     let options = wal::Options {
         segment_bytes: config.segment_bytes,
         tail_bytes: config.cached_bytes,
+        waits_for_space: true,
         ..Default::default()
     };
     let pushed = Arc::new(Notify::new());
@@ -139,6 +140,8 @@ pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Resul
         resources: config.disk_bytes.map(|_| Resources::default()),
         on_applied: Box::new(|_, _| {}),
         peer_urls: network::peer_urls(network::current_ip(id)),
+        strict_peer_urls: config.is_strict,
+        scrub_bytes_per_second: config.scrub_bytes_per_second,
         names: Names::by(|_| async { Err(io::ErrorKind::NotFound.into()) }),
         tls: kvorum_tls::Connector::default(),
         metrics: Metrics::new(false),
