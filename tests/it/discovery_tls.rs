@@ -228,7 +228,12 @@ async fn speak_tls_for(service: String, papers: &Papers) -> String {
     let chain =
         CertificateDer::pem_file_iter(&papers.certificate).expect("a file").map(|one| one.expect("PEM"));
     let key = PrivateKeyDer::from_pem_file(&papers.key).expect("a key");
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain.collect(), key);
+    let builder = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
+    let config = builder
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain.collect(), key);
     let acceptor = TlsAcceptor::from(Arc::new(config.expect("they fit")));
     serve(move |stream| {
         let (acceptor, service) = (acceptor.clone(), service.clone());
