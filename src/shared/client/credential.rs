@@ -179,9 +179,12 @@ fn parse_hashes(text: &str) -> Result<HashTable, String> {
         match line {
             CredentialHashes::REQUIRE_AUTH => requires_auth = true,
             // A typo must not leave the cluster open.
-            _ if line.starts_with("#kvorum:") => {
+            _ if line.starts_with("#kvorum:") || (line.starts_with('#') && resembles_require_auth(line)) => {
                 let known = CredentialHashes::REQUIRE_AUTH;
-                return Err(format!("line {number} has an unknown directive; the only one is `{known}`"));
+                return Err(format!(
+                    "line {number} has an unknown directive; write exactly `{known}` on a line of its own, or delete \
+                     the line"
+                ));
             }
             _ => {}
         }
@@ -200,6 +203,31 @@ fn parse_hashes(text: &str) -> Result<HashTable, String> {
         return Err("the file lists no credential; add a line `operator sha256:HEX`".to_owned());
     }
     Ok(HashTable { entries: table.into(), requires_auth })
+}
+
+/// Returns whether a comment contains the directive, or consists of `require-auth`, with up to two typos. Only letters
+/// count, in either case.
+fn resembles_require_auth(comment: &str) -> bool {
+    const SHORT: &[u8] = b"requireauth";
+    const TYPOS_MAX: usize = 2;
+    let letters: Vec<_> = comment.to_ascii_lowercase().bytes().filter(u8::is_ascii_lowercase).collect();
+    substring_distance(b"kvorumrequireauth", &letters) <= TYPOS_MAX
+        || (letters.len() <= SHORT.len() + TYPOS_MAX && substring_distance(SHORT, &letters) <= TYPOS_MAX)
+}
+
+/// Returns the smallest edit distance between `pattern` and any part of `text` (Sellers' algorithm).
+fn substring_distance(pattern: &[u8], text: &[u8]) -> usize {
+    let mut column: Vec<_> = (0..=pattern.len()).collect();
+    let ending_at = text.iter().map(|letter| {
+        let mut diagonal = 0;
+        for (row, expected) in (1..).zip(pattern) {
+            let distance =
+                (diagonal + usize::from(letter != expected)).min(column[row].min(column[row - 1]) + 1);
+            diagonal = std::mem::replace(&mut column[row], distance);
+        }
+        column[pattern.len()]
+    });
+    ending_at.min().unwrap_or(pattern.len())
 }
 
 fn parse_hash_line(line: &str) -> Option<(ServiceRole, String)> {
@@ -291,6 +319,30 @@ mod tests {
             hashes.0.reload(&mut hashes.0.cached.lock());
             assert_eq!([OLD, NEW].map(check), expected, "{contents}");
         }
+    }
+
+    #[test]
+    fn a_near_miss_of_the_directive_is_refused_and_other_comments_are_not() {
+        let parse = |line| parse_hashes(&(Operator.hash_line(OLD) + line)).map(|table| table.requires_auth);
+        for line in [
+            "# kvorum:require-auth",
+            "#Kvorum:Require-Auth",
+            "# rotated in May#kvorum:require-auth",
+            "##kvorum: require auth",
+            "#kvorum:require-auth # since May",
+            "#kvorum-require-authentication",
+            "#quorum:require-auth",
+            "# kvorum:reqiure-auth",
+            "#require-auth",
+            "kvorum:require-auth",
+        ] {
+            assert!(parse(line).unwrap_err().starts_with("line 2 "), "{line}");
+        }
+        for line in ["#", "# kvorum: tokens of the operator", "# These clients require auth tokens", "# auth"]
+        {
+            assert_eq!(parse(line), Ok(false), "{line}");
+        }
+        assert_eq!(parse("  #kvorum:require-auth\r\n"), Ok(true));
     }
 
     #[test]
