@@ -41,7 +41,8 @@ impl Store {
     }
 
     /// The same for a transaction, whatever its compares choose.
-    pub(crate) fn is_long_txn(&self, op: &TxnOp) -> bool {
+    #[doc(hidden)]
+    pub fn is_long_txn(&self, op: &TxnOp) -> bool {
         self.left_after_txn(op, SOON_DONE_KEYS).is_none()
     }
 
@@ -52,7 +53,8 @@ impl Store {
         }
         let space = self.read();
         let looked_at = space.index.range(range, None, &space.log).take(keys + 1).count();
-        keys.checked_sub(looked_at)
+        // Finding that a range is empty costs as much as finding a key.
+        keys.checked_sub(looked_at.max(1))
     }
 
     fn left_after_txn(&self, op: &TxnOp, keys: usize) -> Option<usize> {
@@ -62,7 +64,7 @@ impl Store {
             Op::Range(op) => self.left_after_range(&op.range, keys),
             Op::Delete(op) => self.left_after_range(&op.range, keys),
             Op::Put(_) => keys.checked_sub(1),
-            Op::Txn(op) => self.left_after_txn(op, keys),
+            Op::Txn(op) => self.left_after_txn(op, keys.checked_sub(1)?),
         })
     }
 }

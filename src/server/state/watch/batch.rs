@@ -1,12 +1,12 @@
 //! The events of one revision, shared by the streams that queue them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kvorum_core::types::Revision;
 
-use crate::mvcc::{Entry, Event, KeyValue};
+use crate::mvcc::{Entry, Event, KeyRange, KeyValue, SOON_DONE_KEYS};
 
 #[derive(Debug)]
 pub(super) struct Batch {
@@ -14,6 +14,8 @@ pub(super) struct Batch {
     pub(super) events: Box<[Event]>,
     /// Takes the place of `events` if the write omitted them. Entries stay readable after a compaction.
     pub(super) entries: Vec<Entry>,
+    /// The positions of a large batch's events in key order, once a watcher has needed them.
+    by_key: OnceLock<Box<[u32]>>,
     /// The memory that the events take.
     pub(super) bytes: usize,
     /// This batch's part of `total`.
@@ -50,6 +52,7 @@ impl Batch {
             revision,
             events: events.collect(),
             entries: Vec::new(),
+            by_key: OnceLock::new(),
             bytes,
             charged,
             total: Arc::clone(total),
@@ -69,7 +72,46 @@ impl Batch {
     ) -> Self {
         total.fetch_add(charged, Ordering::Relaxed);
         let bytes = Self::size_of_stored(&entries);
-        Batch { revision, events: Box::default(), entries, bytes, charged, total: Arc::clone(total) }
+        Batch {
+            revision,
+            events: Box::default(),
+            entries,
+            by_key: OnceLock::new(),
+            bytes,
+            charged,
+            total: Arc::clone(total),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.events.len() + self.entries.len()
+    }
+
+    /// Returns the positions of the events that may be in `range`, in order. The watchers of a large batch share one
+    /// sort, so that none visits the events of other keys.
+    pub(super) fn candidates(&self, range: &KeyRange) -> Vec<u32> {
+        let all = || (0..self.len() as u32).collect::<Vec<_>>();
+        if self.len() <= SOON_DONE_KEYS {
+            return all();
+        }
+        let by_key = self.by_key.get_or_init(|| {
+            let mut positions = all();
+            positions.sort_unstable_by_key(|position| self.key(*position));
+            positions.into()
+        });
+        let (KeyRange::One(start) | KeyRange::Span(start, _) | KeyRange::From(start)) = range;
+        let rest = &by_key[by_key.partition_point(|position| self.key(*position) < *start)..];
+        let mut positions =
+            rest[..rest.partition_point(|position| range.contains(&self.key(*position)))].to_vec();
+        positions.sort_unstable();
+        positions
+    }
+
+    fn key(&self, position: u32) -> Bytes {
+        match self.events.get(position as usize) {
+            Some(event) => event.kv.key.clone(),
+            None => self.entries[position as usize].head().key,
+        }
     }
 }
 

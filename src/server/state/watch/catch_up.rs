@@ -6,13 +6,12 @@ use kvorum_core::types::Revision;
 
 use super::batch::Batch;
 use super::groups::Token;
-use super::watcher::{CloseReason, Filters, Message, Told, WatchId, wants};
+use super::scans::Scans;
+use super::watcher::{Filters, Message, Told, WatchId, wants};
 use crate::mvcc::{Entry, Error, Event, EventKind, KeyRange, KeyValue, SOON_DONE_KEYS, Store};
 
 /// Distinct revisions in one message of a watcher that catches up, as in etcd.
 const REVISIONS_MAX: usize = 1000;
-/// A catch-up over fewer revisions may run on an API thread.
-const SHORT_REVISIONS: i64 = 2000;
 
 /// A search for one watcher's next events.
 #[derive(Debug)]
@@ -32,6 +31,7 @@ pub(super) enum Source {
     History {
         from: Revision,
         bytes_max: usize,
+        scans: Arc<Scans>,
     },
     Queue(Arc<Batch>),
 }
@@ -80,10 +80,8 @@ impl CatchUp {
     /// Returns whether the search is short enough for a thread that must not block.
     pub fn is_short(&self, store: &Store) -> bool {
         match &self.source {
-            Source::History { from, .. } => {
-                store.revision().0 - from.0 < SHORT_REVISIONS && *from > store.last_large_write()
-            }
-            Source::Queue(batch) => batch.events.len() + batch.entries.len() <= SOON_DONE_KEYS,
+            Source::History { from, .. } => store.is_short_history(&self.range, *from),
+            Source::Queue(batch) => batch.len() <= SOON_DONE_KEYS,
         }
     }
 
@@ -97,19 +95,16 @@ impl CatchUp {
         let mut events = Vec::new();
         let (revision, next) = match &self.source {
             Source::Queue(batch) => {
-                let wanted = batch.events.iter().enumerate().filter(|(_, event)| self.wants(event));
-                events.extend(wanted.map(|(index, event)| PlannedEvent {
-                    current: Current::Queued(Arc::clone(batch), index),
-                    previous: self.find_previous(store, event),
-                }));
-                events.reserve_exact(batch.entries.len());
-                events
-                    .extend(batch.entries.iter().filter_map(|entry| self.plan_stored(store, entry.clone())));
+                let positions = batch.candidates(&self.range);
+                events.reserve_exact(positions.len());
+                events.extend(
+                    positions.into_iter().filter_map(|at| self.plan_queued(store, batch, at as usize)),
+                );
                 (batch.revision, Ok(None))
             }
-            Source::History { from, bytes_max } => {
+            Source::History { from, bytes_max, scans } => {
                 let revision = store.revision();
-                let next = self.search_history(store, *from, *bytes_max, &mut events);
+                let next = self.search_history(store, *from, *bytes_max, scans, &mut events);
                 (next.map_or(revision, |next| revision.max(Revision(next.0 - 1))), next.map(Some))
             }
         };
@@ -125,9 +120,13 @@ impl CatchUp {
         store: &Store,
         from: Revision,
         bytes_max: usize,
+        scans: &Scans,
         events: &mut Vec<PlannedEvent>,
     ) -> Result<Revision, Error> {
-        let (changes, next) = store.find_events(&self.range, from, REVISIONS_MAX)?;
+        let (changes, next) =
+            store.find_events(&self.range, from, REVISIONS_MAX, bytes_max, &|block, scan| {
+                scans.recall(&self.range, block, scan)
+            })?;
         events.reserve_exact(changes.iter().map(|(_, entries)| entries.len()).sum());
         let mut bytes = 0;
         for (revision, entries) in changes {
@@ -143,6 +142,16 @@ impl CatchUp {
             }
         }
         Ok(next)
+    }
+
+    fn plan_queued(&self, store: &Store, batch: &Arc<Batch>, position: usize) -> Option<PlannedEvent> {
+        let Some(event) = batch.events.get(position) else {
+            return self.plan_stored(store, batch.entries[position].clone());
+        };
+        self.wants(event).then(|| PlannedEvent {
+            current: Current::Queued(Arc::clone(batch), position),
+            previous: self.find_previous(store, event),
+        })
     }
 
     fn plan_stored(&self, store: &Store, entry: Entry) -> Option<PlannedEvent> {
@@ -161,13 +170,11 @@ impl CatchUp {
 }
 
 impl PlannedEvents {
-    /// Reads the values. May wait for the disk. A failed read closes the stream.
-    pub(super) fn load(self) -> Option<Message> {
-        let PlannedEvents { id, revision, events, fragment } = self;
-        (!events.is_empty()).then(|| match PlannedEvent::load(&events, Entry::load) {
-            Ok(events) => Message::Events { id, revision, events, fragment },
-            Err(_) => Message::Closed(CloseReason::Storage),
-        })
+    /// Reads the values. May wait for the disk. Fails like [`Store::reload`].
+    pub(super) fn load(&self, store: &Store) -> Result<Message, Error> {
+        let PlannedEvents { id, revision, fragment, .. } = *self;
+        let read = |entries: &[Entry]| Entry::load(entries).or_else(|_| store.reload(entries));
+        Ok(Message::Events { id, revision, events: PlannedEvent::load(&self.events, read)?, fragment })
     }
 }
 

@@ -10,7 +10,7 @@ use kvorum_core::types::Revision;
 
 use super::stream::Shared;
 use super::watcher::{Filters, WatchId};
-use crate::mvcc::{Event, KeyRange};
+use crate::mvcc::{Event, EventKind, KeyRange};
 
 /// Identity of a watcher within the hub; never used again, unlike a [`WatchId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -94,16 +94,11 @@ impl Groups {
         self.watchers.get(&token)
     }
 
-    /// Every watcher that wants at least one of these events of one revision, each once.
+    /// Every watcher that wants at least one of these events of one revision, each once. The watchers of a range are
+    /// visited once for each kind of event, however many events it has.
     pub(super) fn interested(&mut self, revision: Revision, events: &[Event]) -> Vec<Token> {
-        let (mut found, mut distinct) = (Vec::new(), 0);
+        let (mut found, mut visited) = (Vec::new(), BTreeSet::new());
         for event in events {
-            // Without this, a large delete would need memory for every pair of event and watcher.
-            if found.len() > 2 * distinct + 1024 {
-                found.sort_unstable();
-                found.dedup();
-                distinct = found.len();
-            }
             let mut consider = |token: &Token| {
                 let watcher = &self.watchers[token];
                 if revision >= watcher.min && !watcher.filters.drops(event.kind) {
@@ -113,7 +108,11 @@ impl Groups {
             if let Some(tokens) = self.exact.get(&event.kv.key) {
                 tokens.iter().for_each(&mut consider);
             }
-            self.ranges.containing(&event.kv.key, &mut consider);
+            self.ranges.containing(&event.kv.key, &mut |position, watchers| {
+                if events.len() == 1 || visited.insert((position, event.kind == EventKind::Put)) {
+                    watchers.iter().for_each(&mut consider);
+                }
+            });
         }
         if events.len() > 1 {
             found.sort_unstable();
@@ -188,7 +187,8 @@ impl Ranges {
         self.emptied = 0;
     }
 
-    fn containing(&mut self, key: &[u8], visit: &mut impl FnMut(&Token)) {
+    /// Visits the position and the watchers of each interval that contains `key`.
+    fn containing(&mut self, key: &[u8], visit: &mut impl FnMut(usize, &BTreeSet<Token>)) {
         if self.furthest.is_empty() {
             self.drop_emptied();
             if self.sorted.is_empty() {
@@ -221,7 +221,7 @@ impl Ranges {
         last
     }
 
-    fn search(&self, low: usize, high: usize, key: &[u8], visit: &mut impl FnMut(&Token)) {
+    fn search(&self, low: usize, high: usize, key: &[u8], visit: &mut impl FnMut(usize, &BTreeSet<Token>)) {
         if low >= high {
             return;
         }
@@ -233,7 +233,7 @@ impl Ranges {
         let interval = &self.sorted[middle];
         if interval.start.as_ref() <= key {
             if interval.ends_after(key) {
-                interval.watchers.iter().for_each(&mut *visit);
+                visit(middle, &interval.watchers);
             }
             self.search(middle + 1, high, key, visit);
         }
@@ -270,7 +270,7 @@ mod tests {
             }
             let key = next(60) as u8;
             let mut found = Vec::new();
-            ranges.containing(&[key], &mut |token: &Token| found.push(*token));
+            ranges.containing(&[key], &mut |_, tokens| found.extend(tokens.iter().copied()));
             found.sort();
             let mut expected: Vec<_> = plain
                 .iter()

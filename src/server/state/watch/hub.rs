@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::batch::Batch;
 use super::groups::{Groups, Synced, Token};
+use super::scans::Scans;
 use super::stream::{ITEM_BYTES, Offer, Shared, Stream};
 use super::watcher::CloseReason;
 use crate::mvcc::{Entry, Event, Store};
@@ -26,6 +27,7 @@ pub struct Hub {
 
 pub(super) struct Inner {
     pub(super) store: Store,
+    pub(super) scans: Arc<Scans>,
     /// Locked before any stream's own state, never after.
     pub(super) state: Mutex<State>,
 }
@@ -79,7 +81,7 @@ impl Hub {
             queued_bytes_max: usize::MAX,
             wake: Box::new(|wakers| wakers.into_iter().for_each(Waker::wake)),
         };
-        Hub { inner: Arc::new(Inner { store, state: Mutex::new(state) }) }
+        Hub { inner: Arc::new(Inner { store, scans: Arc::default(), state: Mutex::new(state) }) }
     }
 
     /// Limits the memory of all queues together. Beyond the limit, watchers read their events from the history.

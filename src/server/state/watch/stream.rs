@@ -13,9 +13,10 @@ use kvorum_core::types::Revision;
 use parking_lot::Mutex;
 
 use super::batch::Batch;
-use super::catch_up::{CatchUp, CaughtUp, Resume, Source};
+use super::catch_up::{CatchUp, CaughtUp, PlannedEvents, Resume, Source};
 use super::groups::{Synced, Token};
 use super::hub::Hub;
+use super::scans::Scans;
 use super::watcher::{
     CloseReason, Create, Filters, Message, Refused, Told, WatchId, is_empty, memory_bytes, wants,
 };
@@ -397,11 +398,13 @@ pub struct Stream {
     number: u64,
     catch_up_bytes_max: usize,
     shared: Arc<Shared>,
+    /// Events with a value that waits for its repair. They precede everything in the queue.
+    unread: Option<PlannedEvents>,
 }
 
 impl Stream {
     pub(super) fn new(hub: Hub, number: u64, shared: Arc<Shared>, catch_up_bytes_max: usize) -> Self {
-        Stream { hub, number, catch_up_bytes_max, shared }
+        Stream { hub, number, catch_up_bytes_max, shared, unread: None }
     }
 
     pub fn requests(&self) -> Requests {
@@ -418,10 +421,17 @@ impl Stream {
     }
 
     /// Returns the next message or catch-up. May wait for the disk to read previous values.
+    ///
+    /// While a value is damaged, the stream pauses before its event and returns [`Next::Nothing`]. Each call tries
+    /// again, so a caller that polls continues after the next event or tick.
     pub fn take(&mut self) -> Next {
+        if let Some(planned) = self.unread.take() {
+            return self.load(planned).map_or(Next::Nothing, Next::Message);
+        }
         match self.pop() {
             Next::CatchUp(search @ CatchUp { source: Source::Queue(_), .. }) => {
-                search.run(&self.hub.inner.store).planned.load().map_or(Next::Nothing, Next::Message)
+                let planned = search.run(&self.hub.inner.store).planned;
+                self.load(planned).map_or(Next::Nothing, Next::Message)
             }
             next => next,
         }
@@ -442,7 +452,7 @@ impl Stream {
         loop {
             let mut state = self.shared.state.lock();
             if (state.queue.is_empty() || state.told >= TOLD_BEFORE_CATCH_UP)
-                && let Some(catch_up) = state.next_catch_up(self.catch_up_bytes_max)
+                && let Some(catch_up) = state.next_catch_up(self.catch_up_bytes_max, &self.hub.inner.scans)
             {
                 state.told = 0;
                 return Next::CatchUp(catch_up);
@@ -477,7 +487,19 @@ impl Stream {
     /// Takes the result of a [`CatchUp`] and reads its values. The message precedes everything in the queue.
     pub fn caught_up(&mut self, done: CaughtUp) -> Option<Message> {
         self.shared.state.lock().watcher(done.resume.id, done.resume.token)?;
-        self.resume(done.resume).or_else(|| done.planned.load())
+        self.resume(done.resume).or_else(|| self.load(done.planned))
+    }
+
+    fn load(&mut self, planned: PlannedEvents) -> Option<Message> {
+        planned.events.first()?;
+        match planned.load(&self.hub.inner.store) {
+            Ok(message) => Some(message),
+            Err(mvcc::Error::Storage) => {
+                self.unread = Some(planned);
+                None
+            }
+            Err(_) => Some(Message::Closed(CloseReason::Storage)),
+        }
     }
 
     /// Advances a watcher past the events of a [`CatchUp`]. Returns a message if the search failed.
@@ -510,12 +532,14 @@ impl Stream {
 }
 
 impl State {
-    fn next_catch_up(&mut self, bytes_max: usize) -> Option<CatchUp> {
+    fn next_catch_up(&mut self, bytes_max: usize, scans: &Arc<Scans>) -> Option<CatchUp> {
         while let Some((id, token)) = self.behind.pop_front() {
             if let Some(watcher) = self.watcher(id, token)
                 && let Position::Behind(from) = watcher.position
             {
-                return Some(watcher.search(id, Source::History { from, bytes_max }));
+                return Some(
+                    watcher.search(id, Source::History { from, bytes_max, scans: Arc::clone(scans) }),
+                );
             }
         }
         None

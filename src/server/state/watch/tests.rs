@@ -11,7 +11,7 @@ use kvorum_storage::fs_forgetful::Forgetful;
 
 use super::*;
 use crate::apply::{Applier, Command, Envelope, ProposalId};
-use crate::mvcc::{DeleteOp, Event, EventKind, KeyRange, PutOp};
+use crate::mvcc::{DeleteOp, Event, EventKind, KeyRange, Op, PutOp, TxnOp};
 
 /// A store with a hub behind it.
 struct World {
@@ -169,7 +169,6 @@ fn watchers_of_one_key_and_of_ranges_get_what_is_theirs() {
 
 #[test]
 fn all_events_of_a_revision_come_together_and_once() {
-    use crate::mvcc::{Op, TxnOp};
     let mut world = World::new();
     let mut stream = world.stream();
     stream.requests().create(all());
@@ -471,22 +470,140 @@ fn many_watchers_on_one_stream_stay_synced() {
     assert_eq!(told(&world, &mut stream).len(), 3 * 3000);
 }
 
-#[test]
-fn an_unreadable_value_closes_the_stream() {
-    let mut world = World::new();
-    world.put("a", &"v".repeat(1000));
+/// Moves the values to disk, and returns a function that flips a bit in the first one.
+fn store_on_disk(world: &World) -> impl Fn() + use<> {
     let (fs, directory) = (Arc::new(Forgetful::default()), Path::new("snap"));
     let segments = Checkpoints::open_on(fs.clone(), directory, 0).unwrap().open_segments(None).unwrap();
     world.applier.state().store().freeze().store(&segments).unwrap();
-    for name in fs.list(directory).unwrap() {
-        fs.open(&directory.join(name)).unwrap().write_at(b"corrupt", 500).unwrap();
+    move || {
+        for name in fs.list(directory).unwrap() {
+            let (file, mut byte) = (fs.open(&directory.join(name)).unwrap(), [0]);
+            file.read_at(&mut byte, 500).unwrap();
+            file.write_at(&[byte[0] ^ 1], 500).unwrap();
+        }
     }
-    for create in [Create { prev_kv: true, ..all() }, Create { prev_kv: true, ..from(3) }, from(2)] {
-        let mut stream = world.stream();
+}
+
+#[test]
+fn a_stream_pauses_at_a_damaged_value_and_continues_without_a_gap() {
+    let old = "v".repeat(1000);
+    for (create, expected) in [
+        (Create { prev_kv: true, ..all() }, format!("a=new@3(was {old}) b=later@4")),
+        (Create { prev_kv: true, ..from(3) }, format!("a=new@3(was {old}) b=later@4")),
+        (from(2), format!("a={old}@2 a=new@3 b=later@4")),
+    ] {
+        let mut world = World::new();
+        world.put("a", &old);
+        let (flip, mut stream) = (store_on_disk(&world), world.stream());
+        flip();
         stream.requests().create(create);
         world.put("a", "new");
-        assert_eq!(told(&world, &mut stream)[1], "closed: Storage");
+        assert_eq!(told(&world, &mut stream), ["0 created at 2"]);
+        world.put("b", "later");
+        stream.requests().progress();
+        assert_eq!(told(&world, &mut stream), [""; 0]);
+        flip();
+        let lines = told(&world, &mut stream);
+        let events: Vec<_> = lines.iter().filter_map(|line| Some(line.split_once(": ")?.1)).collect();
+        assert_eq!(events.join(" "), expected);
     }
+}
+
+#[test]
+fn a_damaged_value_that_is_compacted_away_closes_the_stream() {
+    let mut world = World::new();
+    world.put("a", &"v".repeat(1000));
+    store_on_disk(&world)();
+    let mut stream = world.stream();
+    stream.requests().create(from(2));
+    assert_eq!(told(&world, &mut stream), ["0 created at 2"]);
+    world.put("a", "new");
+    world.compact(3);
+    world.applier.state().store().finish_compaction();
+    assert_eq!(told(&world, &mut stream)[0], "closed: Storage");
+}
+
+fn prefix(start: &'static str, end: &'static str) -> Create {
+    Create { range: KeyRange::Span(start.into(), end.into()), ..all() }
+}
+
+fn put_many(world: &mut World, keys: impl Iterator<Item = String>) -> Revision {
+    let op = |key: String| match put(&key, "v") {
+        Command::Put(op) => Op::Put(op),
+        _ => unreachable!(),
+    };
+    world.change(Command::Txn(TxnOp { success: keys.map(op).collect(), ..TxnOp::default() }))
+}
+
+/// Returns ten quiet keys at revision 2, 40 revisions of 20 other keys, and a change to a quiet key at revision 43.
+fn busy_world() -> World {
+    let mut world = World::new();
+    put_many(&mut world, (0..10).map(|number| format!("quiet/{number}")));
+    for _ in 0..40 {
+        put_many(&mut world, (0..20).map(|number| format!("nodes/{number}")));
+    }
+    world.put("quiet/1", "event");
+    world
+}
+
+#[test]
+fn resuming_watchers_of_few_keys_scan_nothing() {
+    let world = busy_world();
+    for create in [one("quiet/1"), prefix("quiet/0", "quiet/3")] {
+        let mut stream = world.stream();
+        stream.requests().create(Create { start: Revision(3), ..create });
+        assert!(matches!(stream.take(), Next::Message(Message::Created { .. })));
+        let Next::CatchUp(search) = stream.take() else { panic!("the watcher is behind") };
+        assert!(search.is_short(world.applier.state().store()));
+        let found = stream.caught_up(search.run(world.applier.state().store()));
+        assert_eq!(line(&found.unwrap()), "0 at 43: quiet/1=event@43");
+    }
+    assert_eq!(world.hub.inner.scans.scanned_blocks(), 0);
+}
+
+#[test]
+fn resuming_watchers_of_one_range_share_a_scan() {
+    let world = busy_world();
+    let scanned = (3..43).map(|start| {
+        let mut stream = world.stream();
+        stream.requests().create(Create { start: Revision(start), ..prefix("quiet/", "quiet0") });
+        assert_eq!(told(&world, &mut stream), ["0 created at 43", "0 at 43: quiet/1=event@43"]);
+        world.hub.inner.scans.scanned_blocks()
+    });
+    let scanned: Vec<_> = scanned.collect();
+    assert!(scanned[0] > 100 && scanned.iter().all(|blocks| *blocks == scanned[0]), "{scanned:?}");
+}
+
+#[test]
+fn a_catch_up_is_short_by_its_records_and_not_by_its_revisions() {
+    let mut world = busy_world();
+    (0..1001).for_each(|_| _ = world.put("hot", "v"));
+    let state = world.applier.state();
+    let is_short = |create: Create, from| state.store().is_short_history(&create.range, Revision(from));
+    assert!(is_short(one("quiet/1"), 1) && is_short(one("hot"), 1000) && !is_short(one("hot"), 1));
+    assert!(is_short(all(), 1044) && !is_short(all(), 1000));
+    put_many(&mut world, (0..128).map(|number| format!("nodes/{number}")));
+    assert!(!is_short(all(), 1045));
+}
+
+#[test]
+fn watchers_of_a_large_revision_visit_only_their_own_events() {
+    let mut world = World::new();
+    let mut stream = world.stream();
+    stream.requests().create(one("k0007"));
+    stream.requests().create(prefix("k0998", "k1001"));
+    let keys = || (0..1500).rev().map(|number| format!("k{number:04}"));
+    put_many(&mut world, keys());
+    assert_eq!(
+        told(&world, &mut stream)[2..],
+        ["0 at 2: k0007=v@2", "1 at 2: k1000=v@2 k0999=v@2 k0998=v@2"]
+    );
+
+    let (revision, events) =
+        world.apply(Command::DeleteRange(DeleteOp { range: all().range, prev_kv: false }));
+    let batch = batch::Batch::new(revision, &events, 0, &Arc::default());
+    assert_eq!(batch.candidates(&prefix("k0998", "k1001").range), [998, 999, 1000]);
+    assert_eq!(batch.candidates(&one("absent").range), [0; 0]);
 }
 
 #[test]

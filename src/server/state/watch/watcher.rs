@@ -86,7 +86,7 @@ pub enum CloseReason {
     Stopped,
     /// What the client sent is no request.
     Unreadable,
-    /// A value cannot be read from this member's disk.
+    /// A value cannot be read from this member's disk, and a compaction has removed it before its repair.
     Storage,
     /// A standby has discarded its history to import another.
     ImportRestarted,
