@@ -22,7 +22,7 @@ use kvorum_core::flags::GoDuration;
 use kvorum_core::membership::{Alarm, AlarmKind};
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
 use serde_json::json;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::http_guard::{plain, redirect_to_clean_path};
@@ -106,10 +106,24 @@ pub fn version_route(facts: Latest, metrics: Metrics) -> Router {
     Router::new().route("/version", any(version)).with_state(Served { facts, metrics })
 }
 
+/// Renders on the blocking pool, because counting file descriptors takes time for every connection. Scrapes take
+/// turns, so a flood of them occupies one thread.
 async fn show_metrics(State(served): State<Served>) -> Response {
-    served.facts.get().refresh(&served.metrics);
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], served.metrics.render())
-        .into_response()
+    static RENDERING: Mutex<()> = Mutex::const_new(());
+    let turn = RENDERING.lock().await;
+    let rendered = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        served.facts.get().refresh(&served.metrics);
+        served.metrics.render()
+    });
+    match rendered.await {
+        Ok(text) => {
+            ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+        }
+        Err(error) => {
+            plain(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot render the metrics: {error}\n"))
+        }
+    }
 }
 
 /// Serves `/debug/vars`. Unlike etcd's, it omits the command line, which can contain a password.

@@ -2,17 +2,25 @@
 //!
 //! Fields are written by `tracing`; an underscore in a field's name is shown as a dash, as etcd spells its
 //! fields (`member_id = ..` becomes `"member-id":..`).
+//!
+//! Any client can make the server warn. The server's log therefore [throttles](throttle) each warning or error by its
+//! place in the source, so that a flood of one neither hides the others nor rotates the log away.
 
 mod queue;
 mod rotation;
 mod sink;
+mod throttle;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use jiff::Zoned;
+use parking_lot::Mutex;
 use serde_json::Value;
+use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -24,9 +32,14 @@ pub(crate) use self::queue::DROPPED;
 pub use self::queue::{Queue, flush};
 pub use self::rotation::Rotation;
 use self::sink::Sink;
+pub(crate) use self::throttle::SUPPRESSED;
+#[doc(hidden)]
+pub use self::throttle::Throttle;
 
 /// The permissions of a new log file, before the umask.
 const FILE_MODE: u32 = 0o666;
+/// The message and each field are cut at this length, which leaves space for a backtrace.
+const FIELD_BYTES_MAX: usize = 16 << 10;
 
 /// What `--log-level`, `--log-format` and `--log-outputs` say.
 #[derive(Clone, Debug)]
@@ -115,11 +128,13 @@ pub fn init(options: &Options) -> Result<(), Error> {
     subscriber(options).map(install)
 }
 
-/// Like [`init`], but logging never waits for a destination. Call [`flush`] before the process ends.
+/// Like [`init`], but logging never waits for a destination, and warnings are throttled. Call [`flush`] before the process ends.
 #[doc(hidden)]
 pub fn init_queued(options: &Options) -> Result<(), Error> {
     let queues = open_each(options, |output| Queue::open(output, "server", FILE_MODE))?;
-    install(subscriber_for(options, move |line| queues.iter().for_each(|queue| queue.push(line))));
+    install(subscriber_for(options, Some(Throttles::new()), move |line| {
+        queues.iter().for_each(|queue| queue.push(line))
+    }));
     Ok(())
 }
 
@@ -133,7 +148,7 @@ fn install(subscriber: impl Subscriber + Send + Sync + 'static) {
 pub fn subscriber(options: &Options) -> Result<impl Subscriber + Send + Sync + use<>, Error> {
     let sinks = open_each(options, |output| Sink::open(output, FILE_MODE))?;
     // There is no other place to report a line that cannot be written.
-    Ok(subscriber_for(options, move |line| sinks.iter().for_each(|sink| drop(sink.write(line)))))
+    Ok(subscriber_for(options, None, move |line| sinks.iter().for_each(|sink| drop(sink.write(line)))))
 }
 
 fn open_each<T>(options: &Options, open: impl Fn(&Output) -> Result<T, Error>) -> Result<Vec<T>, Error> {
@@ -142,7 +157,11 @@ fn open_each<T>(options: &Options, open: impl Fn(&Output) -> Result<T, Error>) -
     distinct.map(|(_, output)| open(output)).collect()
 }
 
-fn subscriber_for<W>(options: &Options, write: W) -> impl Subscriber + Send + Sync + use<W>
+fn subscriber_for<W>(
+    options: &Options,
+    throttles: Option<Throttles>,
+    write: W,
+) -> impl Subscriber + Send + Sync + use<W>
 where
     W: Fn(&[u8]) + Send + Sync + 'static,
 {
@@ -154,19 +173,49 @@ where
         .with_default(libraries)
         .with_target("openraft", consensus)
         .with_target("kvorum", options.level);
-    tracing_subscriber::registry().with(Lines { format: options.format, write }.with_filter(filter))
+    tracing_subscriber::registry()
+        .with(Lines { format: options.format, throttles, write }.with_filter(filter))
+}
+
+struct Throttles {
+    /// Cloned for each new callsite. Creating it exports the metric from zero.
+    unused: Throttle,
+    by_callsite: Mutex<HashMap<Identifier, Throttle>>,
+}
+
+impl Throttles {
+    fn new() -> Throttles {
+        Throttles { unused: Throttle::new("server"), by_callsite: Mutex::default() }
+    }
+
+    fn with<T>(&self, metadata: &Metadata<'_>, apply: impl FnOnce(&mut Throttle, Instant) -> T) -> T {
+        let mut throttles = self.by_callsite.lock();
+        apply(throttles.entry(metadata.callsite()).or_insert_with(|| self.unused.clone()), Instant::now())
+    }
 }
 
 struct Lines<W> {
     format: Format,
+    throttles: Option<Throttles>,
     write: W,
 }
 
 impl<S: Subscriber, W: Fn(&[u8]) + 'static> Layer<S> for Lines<W> {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let metadata = event.metadata();
+        let throttles = self.throttles.as_ref().filter(|_| *metadata.level() <= Level::WARN);
+        let Some(suppressed) = throttles.map_or(Some(0), |all| all.with(metadata, Throttle::admit)) else {
+            return;
+        };
         let mut fields = Fields::default();
         event.record(&mut fields);
-        let line = line(self.format, &Zoned::now(), event.metadata(), fields);
+        if suppressed > 0 {
+            fields.others.push(("suppressed".to_owned(), suppressed.into()));
+        }
+        let line = line(self.format, &Zoned::now(), metadata, fields);
+        if let Some(throttles) = throttles {
+            throttles.with(metadata, |throttle, now| throttle.charge(line.len(), now));
+        }
         (self.write)(line.as_bytes());
     }
 }
@@ -231,7 +280,12 @@ struct Fields {
 }
 
 impl Fields {
-    fn add(&mut self, field: &Field, value: Value) {
+    fn add(&mut self, field: &Field, mut value: Value) {
+        if let Value::String(text) = &mut value
+            && text.len() > FIELD_BYTES_MAX
+        {
+            text.replace_range(text.floor_char_boundary(FIELD_BYTES_MAX).., "...");
+        }
         match (field.name(), value) {
             ("message", Value::String(text)) => self.message = text,
             ("message", other) => self.message = other.to_string(),
@@ -320,6 +374,23 @@ mod tests {
         assert_eq!(text.lines().count(), 2, "{text}");
         let text = written(Format::Json, LevelFilter::ERROR, || tracing::warn!("not serious"));
         assert_eq!(text, "");
+    }
+
+    #[test]
+    fn a_flood_of_one_warning_is_bounded_and_hides_no_other() {
+        let text = std::sync::Arc::new(Mutex::new(String::new()));
+        let sink = text.clone();
+        let write = move |line: &[u8]| sink.lock().push_str(str::from_utf8(line).unwrap());
+        tracing::subscriber::with_default(
+            subscriber_for(&Options::default(), Some(Throttles::new()), write),
+            || {
+                let name = "é".repeat(200_000);
+                (0..1000).for_each(|_| tracing::warn!(name, "refused"));
+                tracing::warn!("another");
+            },
+        );
+        let text = text.lock();
+        assert!(text.len() < 400_000 && text.ends_with("\"another\"}\n"), "{} bytes", text.len());
     }
 
     #[test]

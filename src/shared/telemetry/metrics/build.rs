@@ -85,6 +85,7 @@ impl<'a> Build<'a> {
 
     pub(super) fn logs(&self) {
         self.add(Ok(crate::logs::DROPPED.clone()));
+        self.add(Ok(crate::logs::SUPPRESSED.clone()));
     }
 
     pub(super) fn server(&self) -> Server {
