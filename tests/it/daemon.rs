@@ -4,6 +4,7 @@ mod catch_up;
 mod dns;
 mod grpc;
 mod lifecycle;
+mod overload;
 mod redirects;
 mod system;
 

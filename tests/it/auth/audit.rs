@@ -7,9 +7,15 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{Caller, DENIED, LIMIT, METHODS, PASSWORD, base64, plan, routes, shell, start_with_auth};
+use super::{
+    Caller, DENIED, LIMIT, METHODS, PASSWORD, base64, grpc_frame, plan, restart, routes, shell,
+    start_with_auth,
+};
+use crate::certificates::Authority;
+use crate::common::address::Address;
 use crate::common::bench::{Turn, our_story};
 use crate::common::cluster::Cluster;
+use crate::common::load::put_request;
 use crate::common::member::{Member, PATIENCE};
 use crate::common::wait::{holds, until};
 use crate::local::{Local, SETTLES_WITHIN};
@@ -87,6 +93,80 @@ fn the_audit_log_has_callers_and_results_but_no_values_or_secrets() {
     });
 }
 
+#[test]
+fn refused_calls_add_a_bounded_amount_and_displace_no_other_record() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut member, callers) = start_with_auth(bench, &[FLAG]).await;
+        let puts = |prefix: &str, count| {
+            let put = |number| json!({"request_put": {"key": base64(&format!("{prefix}{number}"))}});
+            json!({"success": (0..count).map(put).collect::<Vec<_>>()})
+        };
+        callers.anonymous.call("Txn", puts("app/", 2000)).await.unwrap_err();
+        callers.root.call("Txn", puts("app/", 2000)).await.unwrap_err();
+        // Each byte takes five in a line, so these records would take 1 MB.
+        let flood = puts(&"\x01".repeat(512), 5);
+        for _ in 0..100 {
+            callers.anonymous.call("Txn", flood.clone()).await.unwrap_err();
+        }
+        callers.app.call("Txn", puts("secret/", 100)).await.unwrap_err();
+        callers.app.call("Txn", puts("app/", 100)).await.unwrap();
+        let suppressed = counter(&member, "suppressed", "audit").await;
+
+        let text = audit_log(&mut member).await;
+        assert!(text.len() < 512 << 10, "{} bytes", text.len());
+        let records = records(&text);
+        let listed =
+            |record: &Value| Some((record["writes"].as_array()?.len(), record["omitted-writes"].as_u64()));
+        let txns = records.iter().filter(|record| record["method"] == "/etcdserverpb.KV/Txn");
+        let expected = [
+            vec![(4, Some(1996)); 2],
+            vec![(4, Some(1)); 100 - suppressed as usize],
+            vec![(4, Some(96)), (100, None)],
+        ];
+        assert_eq!(txns.filter_map(listed).collect::<Vec<_>>(), expected.concat());
+    });
+}
+
+#[test]
+fn a_record_names_the_certificate_whatever_decides_the_permissions() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (address, ca) = (Address::claim(), Authority::new(bench.folder(), "ca"));
+        let identity = ca.issue("billing", &[&address.ip().to_string()]);
+        let url = address.client_url().replace("http:", "https:");
+        let mut member = Cluster::form(bench, plan(1, &[FLAG])).await.members.remove(0);
+        let flags = [
+            &format!("--listen-client-urls={},{url}", member.client_url),
+            &format!("--trusted-ca-file={}", ca.file.display()),
+            &format!("--cert-file={}", identity.certificate.display()),
+            &format!("--key-file={}", identity.key.display()),
+            "--client-cert-auth",
+        ];
+        restart(&mut member, &flags).await;
+        fs::write(bench.folder().join("put"), grpc_frame(&put_request("key", ""))).unwrap();
+        let grpc = format!("-H content-type:application/grpc --data-binary @put {url}/etcdserverpb.KV/Put");
+        for request in [
+            grpc.clone(),
+            format!("-H token:stale {grpc}"),
+            format!(r#"-d '{{"key": "a2V5"}}' {url}/v3/kv/put"#),
+            format!("-d 'no JSON' {url}/v3/kv/put"),
+        ] {
+            let tls = "--cacert ca.pem --cert billing.pem --key billing.key";
+            shell(bench, &format!("curl -sS --noproxy '*' -o response {tls} {request}")).await;
+        }
+        Caller::anonymous(&member.client_url).put("key").await.unwrap();
+        let records = records(&audit_log(&mut member).await);
+        let fields = |record: &Value| json!([record["certificate"], record["credential"], record["code"]]);
+        let expected = [
+            json!(["billing", "certificate", "OK"]),
+            json!(["billing", "invalid", "OK"]),
+            json!(["billing", "none", "OK"]),
+            json!(["billing", null, "InvalidArgument"]),
+            json!([null, "none", "OK"]),
+        ];
+        assert_eq!(records.iter().map(fields).collect::<Vec<_>>(), expected);
+    });
+}
+
 /// A new RPC counts as a write until it is listed here.
 #[test]
 fn every_rpc_that_is_not_a_read_is_audited_when_it_is_refused() {
@@ -155,9 +235,9 @@ fn open_pipe(path: &Path) -> File {
     File::options().read(true).write(true).open(path).unwrap()
 }
 
-async fn dropped(member: &Member, log: &str) -> u64 {
+async fn counter(member: &Member, kind: &str, log: &str) -> u64 {
     let metrics = member.client().http_get("/metrics").await.unwrap().text();
-    let name = format!("kvorum_log_dropped_records_total{{log=\"{log}\"}} ");
+    let name = format!("kvorum_log_{kind}_records_total{{log=\"{log}\"}} ");
     metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
 }
 
@@ -185,8 +265,9 @@ fn stalled_log_destinations_block_no_request_and_dropped_records_are_counted() {
             let calls = (0..100).map(|_| member.client().delete_range(&request));
             futures::future::try_join_all(calls).await.unwrap();
         }
-        let lost = dropped(&member, "audit").await;
-        assert!(lost > 0 && dropped(&member, "server").await > 0);
+        let lost = counter(&member, "dropped", "audit").await;
+        // The slow-request warnings fill the pipe, but are throttled before they fill the queue.
+        assert!(lost > 0 && counter(&member, "suppressed", "server").await > 0);
         let reader = tokio::task::spawn_blocking(move || {
             let (mut lines, mut buffer) = (0, vec![0; 1 << 16]);
             while lines < 2000 - lost {

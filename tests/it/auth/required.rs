@@ -107,6 +107,19 @@ fn a_member_that_requires_auth_serves_only_service_credentials_until_it_is_enabl
 }
 
 #[test]
+fn a_mistyped_directive_stops_the_start() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let file = bench.folder().join("hashes");
+        fs::write(&file, hashes(false) + "# kvorum:require-auth").unwrap();
+        let flag = format!("--kvorum-service-credentials-file={}", file.display());
+        let mut member = Cluster::prepare(bench, plan(1, &[&flag])).members.remove(0);
+        member.start();
+        assert!(!member.end().await.success());
+        assert!(member.log_text().contains("line 2 has an unknown directive"), "{}", member.log_text());
+    });
+}
+
+#[test]
 fn enabling_auth_ends_the_watches_of_clients_on_every_member() {
     our_story(Turn::Shared, LIMIT, async |bench| {
         let file = bench.folder().join("hashes");

@@ -87,7 +87,7 @@ impl Auth {
         self: Arc<Self>,
         call: Call<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        self.list(|store, header| {
+        self.list(move |store, header| {
             let roles = store.roles_of(&call.message.name).map_err(auth_status)?.to_vec();
             Ok(pb::AuthUserGetResponse { header, roles })
         })
@@ -153,7 +153,7 @@ impl Auth {
         self: Arc<Self>,
         call: Call<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        self.list(|store, header| {
+        self.list(move |store, header| {
             let perm = store.permissions_of(&call.message.role).map_err(auth_status)?;
             Ok(pb::AuthRoleGetResponse { header, perm })
         })
@@ -170,10 +170,10 @@ impl Auth {
     /// Builds a response from the current auth state, within the response budget.
     async fn list<A: Message + Default + 'static>(
         &self,
-        build: impl FnOnce(&AuthStore, Option<pb::ResponseHeader>) -> Result<A, Status>,
+        build: impl FnOnce(&AuthStore, Option<pb::ResponseHeader>) -> Result<A, Status> + Send + 'static,
     ) -> Result<Response<A>, Status> {
-        let store = self.read().await?;
-        self.reads.list(store.memory_bytes(), || build(&store, self.headers.now())).await
+        let (store, headers) = (self.read().await?, self.headers.clone());
+        self.reads.list(store.memory_bytes(), move || build(&store, headers.now())).await
     }
 
     pub(super) async fn role_delete(

@@ -14,6 +14,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::access::{Access, Caller, Guarded, Subscription};
 use super::gate::Gate;
 use super::observe::{Describe, Trace};
+use super::scheduler::poll_slice;
 use super::standby_gate::StandbyGate;
 
 /// An authorized request.
@@ -95,6 +96,10 @@ impl Dispatcher {
         };
         let session = admit.await.inspect_err(|status| self.trace_refusal(&trace, &request, status))?;
         let call = self.authenticate(request).await;
+        let handler = |call| {
+            trace.mark_authorized();
+            handler(call)
+        };
         let response: Result<Response<A>, Status> = self.run(kind, call, handler).await.map(Into::into);
         trace.conclude(&response);
         if kind != Kind::Action {
@@ -125,6 +130,10 @@ impl Dispatcher {
             admit.await.inspect_err(|status| self.trace_refusal(&trace, &request, status))?;
         let call = self.authenticate(request).await;
         let subscription = self.access.subscribe::<Q>(&call.caller);
+        let handler = |call| {
+            trace.mark_authorized();
+            handler(call)
+        };
         let responses = self.run(kind, call, handler).await.inspect_err(|status| trace.fail(status))?;
         Ok(Response::new(self.supervise(responses, session, subscription, interrupt)))
     }
@@ -242,6 +251,8 @@ where
     stream::unfold(Some(Box::new((access, caller, messages))), |state| async move {
         let mut state = state?;
         let (access, caller, messages) = &mut *state;
+        // A flow control window can hold a hundred thousand messages that are all ready.
+        std::future::poll_fn(|context| poll_slice(context)).await;
         let message = match messages.next().await? {
             Ok(message) => message,
             Err(status) => return Some((Err(MessageError::Unreadable(status)), None)),

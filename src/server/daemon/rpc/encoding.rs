@@ -105,6 +105,10 @@ pub(super) fn without_idle_buffer<A: Message + 'static>(
     Response::from_parts(metadata, stream::empty().boxed(), extensions)
 }
 
+pub(super) fn has_own_body(response: &http::Response<Body>) -> bool {
+    response.extensions().get::<OwnBody>().is_some()
+}
+
 /// Replaces tonic's body if the response has its own.
 pub(super) fn prepare_body(mut response: http::Response<Body>) -> http::Response<Body> {
     match take_frames(response.extensions_mut()) {

@@ -9,7 +9,7 @@ use kvorum_core::clock::Clock;
 use kvorum_core::types::MemberId;
 use kvorum_raft::Handle;
 use kvorum_state::apply::State;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use prometheus::IntCounterVec;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -25,6 +25,9 @@ const CLIENT_API_VERSION: &str = "client-api-version";
 const LEADERLESS_TIMEOUTS_MAX: u32 = 3;
 /// How long a call waits for the member to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Clients choose their API version, and each one becomes a time series. Further or longer ones count as `other`.
+const VERSIONS_MAX: usize = 32;
+const VERSION_BYTES_MAX: usize = 32;
 
 pub(super) struct Gate {
     me: MemberId,
@@ -39,6 +42,29 @@ pub(super) struct Gate {
     draining: CancellationToken,
     /// By type and version.
     requests: IntCounterVec,
+    versions: Versions,
+}
+
+/// The client API versions that have a time series.
+#[derive(Default)]
+struct Versions(RwLock<Vec<Box<str>>>);
+
+impl Versions {
+    fn label<'a>(&self, version: &'a str) -> &'a str {
+        let is_in = |known: &[Box<str>]| known.iter().any(|known| **known == *version);
+        if is_in(&self.0.read()) {
+            return version;
+        }
+        let mut known = self.0.write();
+        if !is_in(&known) && known.len() < VERSIONS_MAX && version.len() <= VERSION_BYTES_MAX {
+            known.push(version.into());
+        }
+        if is_in(&known) { version } else { "other" }
+    }
+}
+
+pub(super) fn requires_leader(headers: &HeaderMap) -> bool {
+    headers.get(REQUIRE_LEADER).is_some_and(|value| value == "true")
 }
 
 impl Gate {
@@ -51,7 +77,8 @@ impl Gate {
         draining: CancellationToken,
         requests: IntCounterVec,
     ) -> Self {
-        Gate { me, is_founder, handle, state, leader_lost: Mutex::default(), ready, draining, requests }
+        let (leader_lost, versions) = Default::default();
+        Gate { me, is_founder, handle, state, leader_lost, ready, draining, requests, versions }
     }
 
     /// Refuses a call until the member has caught up, because its keys and its auth state may be old or missing.
@@ -81,15 +108,19 @@ impl Gate {
         headers: &HeaderMap,
         allow_learner: bool,
     ) -> Result<impl Future<Output = Status> + use<>, Status> {
-        let requires_leader = self.check(headers, "stream", allow_learner)?;
+        self.check(headers, "stream", allow_learner).map(|requires_leader| self.interrupt(requires_leader))
+    }
+
+    /// Resolves when the server must end a stream that it has admitted.
+    pub(super) fn interrupt(&self, requires_leader: bool) -> impl Future<Output = Status> + use<> {
         let (leader_lost, draining) = (self.leader_lost.lock().clone(), self.draining.clone());
-        Ok(async move {
+        async move {
             tokio::select! {
                 biased;
                 () = draining.cancelled() => status::stopped(),
                 () = leader_lost.cancelled(), if requires_leader => status::no_leader(),
             }
-        })
+        }
     }
 
     /// Returns whether the client requires a leader.
@@ -103,8 +134,8 @@ impl Gate {
                 Some(Ok(version)) => version,
                 None => "unknown",
             };
-        self.requests.with_label_values(&[kind, version]).inc();
-        let requires_leader = headers.get(REQUIRE_LEADER).is_some_and(|value| value == "true");
+        self.requests.with_label_values(&[kind, self.versions.label(version)]).inc();
+        let requires_leader = requires_leader(headers);
         if requires_leader && self.handle.status().leader.is_none() {
             return Err(status::no_leader());
         }

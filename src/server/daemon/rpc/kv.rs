@@ -163,7 +163,10 @@ impl Kv {
         }
         pressure::pace().await;
         self.metrics.mvcc.range.inc_by((op.success.len() + op.failure.len()) as u64);
-        if let Some(result) = self.store.try_read_txn(&op) {
+        // The store limits each range, but not their sum.
+        if !self.store.is_long_txn(&op)
+            && let Some(result) = self.store.try_read_txn(&op)
+        {
             return Ok((result.map_err(status::of_store)?, Reservation::default()));
         }
         let (reservation, store) = (self.reads.admit(&op).await?, self.store.clone());

@@ -128,21 +128,23 @@ impl Lease {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let id = LeaseId(call.message.id);
         let time = self.consensus.handle.lease_time_to_live(id).await.map_err(status::of_raft)?;
-        let keys = || match call.message.keys {
-            true => self.headers.state.leases().get(id).map(|lease| lease.keys()),
+        let (this, lists_keys) = (self.clone(), call.message.keys);
+        let keys = move |headers: &Headers| match lists_keys {
+            true => headers.state.leases().get(id).map(|lease| lease.keys()),
             false => Some(Arc::default()),
         };
-        if call.message.keys && time.is_some() {
+        if lists_keys && time.is_some() {
             self.consensus.read_index().await?;
         }
         // The set is not held while the call waits, because a write to the lease would have to copy it.
-        let bytes = keys().map_or(0, |keys| keys.iter().map(|key| LISTED_BYTES + key.len()).sum());
-        let build = || {
-            let (ttl, granted_ttl, keys) = match time.zip(keys()) {
+        let bytes =
+            keys(&self.headers).map_or(0, |keys| keys.iter().map(|key| LISTED_BYTES + key.len()).sum());
+        let build = move || {
+            let (ttl, granted_ttl, keys) = match time.zip(keys(&this.headers)) {
                 Some((time, keys)) => (time.remaining, time.granted, keys.iter().cloned().collect()),
                 None => (-1, 0, Vec::new()),
             };
-            Ok(pb::LeaseTimeToLiveResponse { header: self.headers.now(), id: id.0, ttl, granted_ttl, keys })
+            Ok(pb::LeaseTimeToLiveResponse { header: this.headers.now(), id: id.0, ttl, granted_ttl, keys })
         };
         self.reads.list(bytes, build).await
     }
@@ -153,10 +155,10 @@ impl Lease {
         _: Call<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let bytes = self.headers.state.leases().len() * LISTED_BYTES;
-        let build = || {
-            let leases =
-                self.headers.state.leases().iter().map(|(id, _)| pb::LeaseStatus { id: id.0 }).collect();
-            Ok(pb::LeaseLeasesResponse { header: self.headers.now(), leases })
+        let headers = self.headers.clone();
+        let build = move || {
+            let leases = headers.state.leases().iter().map(|(id, _)| pb::LeaseStatus { id: id.0 }).collect();
+            Ok(pb::LeaseLeasesResponse { header: headers.now(), leases })
         };
         self.reads.list(bytes, build).await
     }

@@ -1,9 +1,10 @@
-//! Adds what tonic's generated servers lack: the content type check, deadlines, memory budgets, metrics and
-//! grpc-go's errors.
+//! Adds what tonic's generated servers lack: the content type check, deadlines, memory budgets, fair
+//! scheduling, metrics and grpc-go's errors.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -22,21 +23,13 @@ use super::memory::pressure::{self, Pacer};
 use super::memory::{Admission, Charge, RequestMemory};
 use super::meter::{Meter, MeteredBody, MeteredCall};
 use super::observe::{Observers, Origin};
+use super::scheduler::{Lane, Lanes, Turns};
 use super::{encoding, protocol, status};
 
 type ServerFuture = BoxFuture<Response<tonic::body::Body>, Infallible>;
 
 /// The gRPC methods by path.
 pub(crate) type MethodTable = HashMap<String, Arc<Method>>;
-
-/// Each open call of a connection holds a clone of its ticket, so the reference count is their number.
-pub(crate) type CallTicket = Arc<()>;
-
-/// What a call holds until its response ends.
-struct Held {
-    charge: Option<Charge>,
-    _ticket: Option<CallTicket>,
-}
 
 /// Builds a router with one route per gRPC method.
 pub(super) struct Routes {
@@ -47,6 +40,7 @@ pub(super) struct Routes {
     pub(super) message_bytes_max: usize,
     /// `None` without a memory limit.
     pub(super) memory: Option<Arc<RequestMemory>>,
+    pub(super) lanes: Lanes,
 }
 
 impl Routes {
@@ -65,13 +59,16 @@ impl Routes {
             Arc::new(Meter::new(&self.metrics, self.observers.clone(), kind, service, method, is_audited));
         let server = Box::new(move |request| server.clone().call(request));
         let admission = self.memory.clone().map(|memory| Admission::new(memory, method, kind));
-        self.methods
-            .insert(format!("/{service}/{method}"), Arc::new(Method { kind, meter, admission, server }));
+        let lane = self.lanes.of(service, method);
+        self.methods.insert(
+            format!("/{service}/{method}"),
+            Arc::new(Method { kind, meter, admission, lane, server }),
+        );
     }
 
     pub(super) fn router(&self) -> Router {
         self.methods.clone().into_iter().fold(Router::new(), |router, (path, method)| {
-            router.route_service(&path, tower::service_fn(move |request| method.clone().serve(request, None)))
+            router.route_service(&path, tower::service_fn(move |request| method.clone().serve(request)))
         })
     }
 }
@@ -80,6 +77,7 @@ pub(crate) struct Method {
     kind: RpcKind,
     meter: Arc<Meter>,
     admission: Option<Admission>,
+    lane: Arc<Lane>,
     server: Box<dyn Fn(Request<MeteredBody>) -> ServerFuture + Send + Sync>,
 }
 
@@ -89,46 +87,51 @@ impl Method {
         self.meter.audit_refusal(origin, code);
     }
 
-    /// Serves a call, and holds `ticket` until its response ends.
     pub(crate) async fn serve(
         self: Arc<Self>,
         mut request: Request<Body>,
-        ticket: Option<CallTicket>,
     ) -> Result<Response<Body>, Infallible> {
         if !protocol::is_grpc(&request) {
             return Ok(protocol::reject(&request));
         }
-        let call = self.meter.clone().start(Origin::of(request.extensions()));
+        let origin = Origin::of(request.extensions());
+        let mut turns = self.lane.join(origin.flow());
+        let call = self.meter.clone().start(origin);
         request.extensions_mut().insert(call.trace.clone());
-        let mut held = Held { charge: None, _ticket: ticket };
+        let mut charge = None;
         let deadline = match protocol::timeout(request.headers()) {
             Ok(timeout) => timeout.and_then(|timeout| call.started.checked_add(timeout)).map(Instant::from),
-            Err(status) => return Ok(self.respond(call, held, None, status.into_http())),
+            Err(status) => return Ok(self.respond(call, charge, None, None, status.into_http())),
         };
-        let response = async {
-            let admitted = match &self.admission {
-                Some(admission) => admission.admit(request.body_mut(), &mut held.charge).await.map(Some),
-                None => Ok(None),
-            };
-            match admitted {
-                Ok(_permit) => (self.server)(request.map(|body| call.count_received(body))).await,
-                Err(status) => Ok(status.into_http()),
+        let Ok(response) = {
+            let mut response = pin!(async {
+                let admitted = match &self.admission {
+                    Some(admission) => admission.admit(request.body_mut(), &mut charge).await.map(Some),
+                    None => Ok(None),
+                };
+                match admitted {
+                    Ok(_permit) => (self.server)(request.map(|body| call.count_received(body))).await,
+                    Err(status) => Ok(status.into_http()),
+                }
+            });
+            let response = poll_fn(|context| turns.poll(context, |context| response.as_mut().poll(context)));
+            match deadline {
+                Some(deadline) => timeout_at(deadline, response)
+                    .await
+                    .unwrap_or_else(|_| Ok(status::deadline_exceeded().into_http())),
+                None => response.await,
             }
         };
-        let Ok(response) = match deadline {
-            Some(deadline) => timeout_at(deadline, response)
-                .await
-                .unwrap_or_else(|_| Ok(status::deadline_exceeded().into_http())),
-            None => response.await,
-        };
-        let response = encoding::prepare_body(response);
-        Ok(self.respond(call, held, deadline, response))
+        // Any other response is small, and needs no further turn.
+        let turns = (self.kind != RpcKind::Unary || encoding::has_own_body(&response)).then_some(turns);
+        Ok(self.respond(call, charge, turns, deadline, encoding::prepare_body(response)))
     }
 
     fn respond(
         &self,
         mut call: MeteredCall,
-        held: Held,
+        charge: Option<Charge>,
+        turns: Option<Turns>,
         deadline: Option<Instant>,
         mut response: Response<tonic::body::Body>,
     ) -> Response<Body> {
@@ -142,8 +145,9 @@ impl Method {
         } else {
             deadline.map(|deadline| Box::pin(sleep_until(deadline)))
         };
-        response
-            .map(|body| Body::new(ResponseBody { body, call, expiry, pacer: Pacer::default(), _held: held }))
+        response.map(|body| {
+            Body::new(ResponseBody { body, call, expiry, pacer: Pacer::default(), turns, _charge: charge })
+        })
     }
 }
 
@@ -163,7 +167,20 @@ struct ResponseBody {
     call: MeteredCall,
     expiry: Option<Pin<Box<Sleep>>>,
     pacer: Pacer,
-    _held: Held,
+    turns: Option<Turns>,
+    /// Held until the response ends.
+    _charge: Option<Charge>,
+}
+
+impl ResponseBody {
+    fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let mut poll =
+            |context: &mut Context<'_>| http_body::Body::poll_frame(Pin::new(&mut self.body), context);
+        match &mut self.turns {
+            Some(turns) => turns.poll(context, poll),
+            None => poll(context),
+        }
+    }
 }
 
 impl http_body::Body for ResponseBody {
@@ -178,7 +195,7 @@ impl http_body::Body for ResponseBody {
         let is_expired = self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready());
         let frame = match is_expired {
             true => Some(Frame::trailers(protocol::trailers(&status::deadline_exceeded()))),
-            false => ready!(Pin::new(&mut self.body).poll_frame(context)).transpose()?,
+            false => ready!(self.poll_body(context)).transpose()?,
         };
         let Some(mut frame) = frame else { return Poll::Ready(None) };
         if let Some(data) = frame.data_ref() {

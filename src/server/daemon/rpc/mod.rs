@@ -1,6 +1,6 @@
 //! The etcd v3 API over gRPC: one file per service.
 //!
-//! A call passes through `middleware` (deadline, metrics), tonic's generated server (`methods`) and `dispatch`
+//! A call passes through `middleware` (deadline, metrics, `scheduler`), tonic's generated server (`methods`) and `dispatch`
 //! (gate, access check) to its handler. Handlers validate with `parse`, build responses with `answer`, and map
 //! errors to etcd's with `status`. `observe` follows the call for the logs and `top`.
 
@@ -33,6 +33,7 @@ mod protocol;
 mod quota;
 mod range_stream;
 mod reads;
+mod scheduler;
 mod snapshot;
 mod standby;
 mod standby_gate;
@@ -75,14 +76,17 @@ use self::kv::Kv;
 use self::lease::Lease;
 use self::maintenance::Maintenance;
 use self::memory::RequestMemory;
-pub(crate) use self::memory::{connections_max, pressure, stream_window_bytes, unmetered_bytes_max};
+pub(crate) use self::memory::{
+    CALL_BYTES, connections_max, footprint, pressure, stream_window_bytes, unmetered_bytes_max,
+};
+pub(crate) use self::middleware::MethodTable;
 use self::middleware::Routes;
-pub(crate) use self::middleware::{CallTicket, MethodTable};
 use self::observe::Observers;
 pub(crate) use self::observe::{AuditLog, Origin};
 use self::quota::Quota;
 pub(crate) use self::reads::FRAME_BYTES;
 use self::reads::Reads;
+use self::scheduler::Lanes;
 use self::snapshot::Snapshots;
 use self::standby::Standby;
 use self::standby_gate::{Availability, StandbyGate};
@@ -172,8 +176,14 @@ impl Services {
         let message_bytes_max = self.limits.message_bytes_max();
         let memory = RequestMemory::new(&self.limits);
         let (metrics, observers) = (self.metrics.clone(), Observers { activity: Arc::default(), audit });
-        let mut routes =
-            Routes { methods: MethodTable::new(), metrics, observers, message_bytes_max, memory };
+        let mut routes = Routes {
+            methods: MethodTable::new(),
+            metrics,
+            observers,
+            message_bytes_max,
+            memory,
+            lanes: Lanes::start(),
+        };
         let dispatcher = self.start_dispatcher();
         let reads = Reads::new(self.state.store().clone(), &self.limits);
         let forwarder =
@@ -244,6 +254,8 @@ impl Services {
         let watch = Watch {
             headers: self.headers(),
             hub: self.configured_hub(),
+            gate: dispatcher.gate.clone(),
+            lane: routes.lanes.ordinary.clone(),
             reads: reads.clone(),
             watcher_bytes_max: limits.watcher_bytes(),
             clock: self.clock.clone(),

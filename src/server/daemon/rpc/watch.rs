@@ -2,6 +2,8 @@
 //!
 //! A reader task takes requests as they come, whether or not the client takes its answers, up to the bound
 //! that [`Requests::poll_ready`] sets; the answers are pulled by the connection.
+//!
+//! If an event's value is damaged on this member, the stream pauses before it until the value is repaired.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,14 +27,18 @@ use tonic::{Code, Status};
 
 use super::dispatch::{Call, MessageError, RequestStream};
 use super::encoding::Outgoing;
+use super::gate::{self, Gate};
 use super::header::Headers;
 use super::reads::{
-    FRAME_BYTES, Frames, LazyMessage, Plan, Reads, Reservation, SMALL_BYTES, event_len, in_task,
+    FRAME_BYTES, Frames, LazyMessage, Pause, Plan, Reads, Reservation, SMALL_BYTES, event_len, in_task,
 };
+use super::scheduler::{Lane, poll_slice};
 use super::{answer, parse, status};
 
 /// The shortest interval between two progress messages of a watcher.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The time between two reads of a damaged value.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 type Item = Result<Outgoing<pb::WatchResponse>, Status>;
 /// Yields the frames to send, the number of events in them, and how the watcher continues.
@@ -41,6 +47,8 @@ type LongSearch = BoxFuture<'static, Result<(Frames, (usize, Resume)), Status>>;
 pub(super) struct Watch {
     pub(super) headers: Headers,
     pub(super) hub: Hub,
+    pub(super) gate: Arc<Gate>,
+    pub(super) lane: Arc<Lane>,
     pub(super) reads: Arc<Reads>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) progress_interval: Duration,
@@ -53,20 +61,20 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn watch(self: Arc<Self>, call: Call<RequestStream<pb::WatchRequest>>) -> Responses {
-        let mut responses = self.open();
+        let mut responses = self.open(gate::requires_leader(&call.headers));
         let reader = read(call.message, responses.requests.clone(), self.watcher_bytes_max);
-        responses.reader = Some(tokio::spawn(reader).abort_handle());
+        responses.reader = Some(tokio::spawn(self.lane.join(Arc::default()).run(reader)).abort_handle());
         responses
     }
 
     /// Opens a stream with a single watcher, which the budget for calls has admitted.
     pub(super) fn watch_one(self: &Arc<Self>, call: Call<pb::WatchCreateRequest>) -> Responses {
-        let responses = self.open();
+        let responses = self.open(gate::requires_leader(&call.headers));
         responses.requests.create(parse::watch_create(call.message));
         responses
     }
 
-    fn open(self: &Arc<Self>) -> Responses {
+    fn open(self: &Arc<Self>, requires_leader: bool) -> Responses {
         let stream = self.hub.stream();
         let ticks = Ticks::new(self.clock.clone(), self.progress_interval);
         Responses {
@@ -76,8 +84,23 @@ impl Watch {
             stream,
             search: None,
             ticks,
+            pause: self.pause(requires_leader),
             ended: false,
         }
+    }
+
+    /// The dispatcher cannot interrupt a stream within a message, so the pause does that.
+    fn pause(&self, requires_leader: bool) -> Pause {
+        let (gate, clock) = (self.gate.clone(), self.clock.clone());
+        Arc::new(move || {
+            let (interrupt, elapsed) = (gate.interrupt(requires_leader), clock.sleep(RETRY_INTERVAL));
+            Box::pin(async move {
+                tokio::select! {
+                    status = interrupt => Err(status),
+                    () = elapsed => Ok(()),
+                }
+            })
+        })
     }
 
     /// Returns the response to a message, or the status that ends the stream.
@@ -121,7 +144,7 @@ impl Watch {
     }
 
     /// Returns the response to a short search, if it has events.
-    fn respond_planned(&self, planned: PlannedEvents) -> Option<Item> {
+    fn respond_planned(&self, planned: PlannedEvents, pause: &Pause) -> Option<Item> {
         planned.events.first()?;
         if planned.events.iter().map(event_len).try_fold(FRAME_BYTES, usize::checked_sub).is_some()
             && let Ok(events) =
@@ -131,7 +154,7 @@ impl Watch {
             return Some(self.respond(Message::Events { id, revision, events, fragment }));
         }
         Some(
-            self.plan(planned)
+            self.plan(planned, pause)
                 .map(|(messages, events)| self.respond_encoded(self.reads.send(messages), events)),
         )
     }
@@ -145,15 +168,16 @@ impl Watch {
     fn plan(
         &self,
         PlannedEvents { id, revision, events, fragment }: PlannedEvents,
+        pause: &Pause,
     ) -> Result<Plan<usize>, Status> {
         let (count, bytes_max) = (events.len(), if fragment { self.message_bytes_max } else { usize::MAX });
-        Ok((LazyMessage::events(self.response(id, revision), events, bytes_max)?, count))
+        Ok((LazyMessage::events(self.response(id, revision), events, bytes_max, pause)?, count))
     }
 
-    fn start_long_search(self: Arc<Self>, catch_up: CatchUp) -> LongSearch {
+    fn start_long_search(self: Arc<Self>, catch_up: CatchUp, pause: Pause) -> LongSearch {
         let search = self.reads.clone().search_and_send(Reservation::default(), move || {
             let CaughtUp { planned, resume } = catch_up.plan(self.headers.state.store());
-            self.plan(planned).map(|(messages, events)| (messages, (events, resume)))
+            self.plan(planned, &pause).map(|(messages, events)| (messages, (events, resume)))
         });
         in_task(search).boxed()
     }
@@ -236,6 +260,7 @@ pub(super) struct Responses {
     /// The stream's other messages wait for it, which keeps them in order.
     search: Option<LongSearch>,
     ticks: Ticks,
+    pause: Pause,
     ended: bool,
 }
 
@@ -256,6 +281,8 @@ impl Stream for Responses {
                 self.ended = item.is_err();
                 return Poll::Ready(Some(item));
             }
+            // Thousands of watchers may catch up without anything to send.
+            ready!(poll_slice(context));
         }
         Poll::Ready(None)
     }
@@ -287,12 +314,12 @@ impl Responses {
         let store = self.watch.headers.state.store();
         let done = catch_up.is_short(store).then(|| catch_up.plan(store));
         let Some(done) = done.filter(|done| size_of_val(&done.planned.events[..]) <= SMALL_BYTES) else {
-            self.search = Some(self.watch.clone().start_long_search(catch_up));
+            self.search = Some(self.watch.clone().start_long_search(catch_up, self.pause.clone()));
             return None;
         };
         match self.stream.resume(done.resume) {
             Some(failure) => Some(self.watch.respond(failure)),
-            None => self.watch.respond_planned(done.planned),
+            None => self.watch.respond_planned(done.planned, &self.pause),
         }
     }
 }

@@ -1,13 +1,15 @@
 //! The I/O object of an HTTP connection.
 
 use std::io::{self, IoSlice};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_tls::Stream;
+use kvorum_tls::{Socket, Stream};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
@@ -22,6 +24,8 @@ const HTTP2_PREFACE_BYTES: usize = 24;
 /// hyper drops a request at the end of the stream. Its `half_close` option would instead keep the gateway's watches,
 /// locks and writes running after their client has gone.
 const HALF_CLOSE_GRACE: Duration = Duration::from_secs(1);
+/// The kernel may exceed its limit on unsent data by one segment.
+const SEGMENT_BYTES_MAX: usize = 64 << 10;
 
 /// What the client has sent since the last write.
 enum Unanswered {
@@ -40,6 +44,11 @@ pub(super) struct Connection {
     unanswered: Unanswered,
     grace: Option<Pin<Box<Sleep>>>,
     pacer: Pacer,
+    /// The kernel's buffer for this socket when a write blocks.
+    blocked_bytes: usize,
+    is_write_blocked: bool,
+    /// The input that has piled up in the kernel while reading was paused.
+    paused_bytes: usize,
     /// It is held here so that a WebSocket still counts against the connection limit, and can be shed.
     slot: ConnectionSlot,
 }
@@ -47,26 +56,27 @@ pub(super) struct Connection {
 /// A connection's place in its pool.
 pub(super) struct ConnectionSlot {
     pub(super) _permit: OwnedSemaphorePermit,
-    /// `None` if the connection is never shed.
-    pub(super) client: Option<Arc<Client>>,
-}
-
-impl ConnectionSlot {
-    fn check<T>(&self, cx: &Context<'_>, io: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        match &self.client {
-            Some(client) => client.check(cx, io),
-            None => io,
-        }
-    }
+    pub(super) client: Arc<Client>,
+    /// Whether reading slows down when memory is short.
+    pub(super) is_paced: bool,
 }
 
 impl Connection {
+    /// Limits the unsent data in the kernel, which would otherwise buffer megabytes for each stalled client.
     pub(super) fn new(
         stream: Stream,
         received: Bytes,
         slot: ConnectionSlot,
         timeout: Duration,
+        unsent_bytes_max: u32,
     ) -> Connection {
+        let socket = descriptor(&stream);
+        let socket = SockRef::from(&socket);
+        // A Unix socket has no such option, but its buffer has a fixed size.
+        let blocked_bytes = match socket.set_tcp_notsent_lowat(unsent_bytes_max) {
+            Ok(()) => unsent_bytes_max as usize + SEGMENT_BYTES_MAX,
+            Err(_) => socket.send_buffer_size().unwrap_or(0),
+        };
         let deadline = Some(Box::pin(sleep(timeout)));
         Connection {
             stream,
@@ -76,8 +86,29 @@ impl Connection {
             unanswered: Unanswered::Nothing,
             grace: None,
             pacer: Pacer::default(),
+            blocked_bytes,
+            is_write_blocked: false,
+            paused_bytes: 0,
             slot,
         }
+    }
+
+    fn report_socket_bytes(&self) {
+        let unsent_bytes = if self.is_write_blocked { self.blocked_bytes } else { 0 };
+        self.slot.client.footprint.set_socket_bytes(unsent_bytes + self.paused_bytes);
+    }
+
+    fn finish_write(
+        &mut self,
+        cx: &Context<'_>,
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        (self.unanswered, self.is_write_blocked) = (Unanswered::Nothing, written.is_pending());
+        self.report_socket_bytes();
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.slot.client.footprint.count_moved(bytes);
+        }
+        self.slot.client.check(cx, written)
     }
 
     /// Reads, and delays the end of the stream if a GET request is unanswered.
@@ -104,16 +135,39 @@ impl Connection {
     }
 }
 
+fn descriptor(stream: &Stream) -> BorrowedFd<'_> {
+    match stream.socket() {
+        Socket::Tcp(socket) => socket.as_fd(),
+        Socket::Unix(socket) => socket.as_fd(),
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.slot.client.footprint.set_socket_bytes(0);
+        // After an orderly close, the kernel would keep the unsent data for minutes.
+        if self.slot.client.is_shed() {
+            let _ = SockRef::from(&descriptor(&self.stream)).set_linger(Some(Duration::ZERO));
+        }
+    }
+}
+
 impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled = buf.filled().len();
-        let read = match this.slot.client.is_none() || this.pacer.poll_ready(cx).is_ready() {
-            true => this.poll_with_grace(cx, buf),
-            false => Poll::Pending,
+        let read = if this.slot.is_paced && this.pacer.poll_ready(cx).is_pending() {
+            this.paused_bytes = rustix::io::ioctl_fionread(descriptor(&this.stream)).unwrap_or(0) as usize;
+            Poll::Pending
+        } else {
+            let read = this.poll_with_grace(cx, buf);
+            this.paused_bytes = this.paused_bytes.saturating_sub(buf.filled().len() - filled);
+            read
         };
         pressure::count(buf.filled().len() - filled);
-        let read = this.slot.check(cx, read);
+        this.slot.client.footprint.count_read(buf.filled().len() - filled);
+        this.report_socket_bytes();
+        let read = this.slot.client.check(cx, read);
         let Some(deadline) = &mut this.deadline else { return read };
         if read.is_pending() {
             return deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
@@ -128,9 +182,8 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.unanswered = Unanswered::Nothing;
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.slot.check(cx, written)
+        self.finish_write(cx, written)
     }
 
     fn poll_write_vectored(
@@ -138,9 +191,8 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.unanswered = Unanswered::Nothing;
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        self.slot.check(cx, written)
+        self.finish_write(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -149,7 +201,12 @@ impl AsyncWrite for Connection {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.slot.check(cx, flushed)
+        // TLS accepts a write into its own buffer, so it is the flush that blocks.
+        if self.stream.is_tls() {
+            self.is_write_blocked = flushed.is_pending();
+            self.report_socket_bytes();
+        }
+        self.slot.client.check(cx, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

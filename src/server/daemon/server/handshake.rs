@@ -17,9 +17,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// The content type of a TLS handshake record. No plain-text request begins with this byte.
 const TLS_FIRST_BYTE: u8 = 0x16;
-/// Further failures in the same interval are logged at debug level.
-const WARNINGS_MAX: usize = 10;
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandshakeLimits {
@@ -51,7 +48,6 @@ pub(super) struct Handshakes {
     /// Start times, oldest first. Dropping a sender evicts its handshake.
     pending: Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>,
     failures: IntCounter,
-    recent_warnings: Mutex<Vec<Instant>>,
 }
 
 /// The right to perform one handshake.
@@ -69,8 +65,7 @@ impl Handshakes {
         failures: IntCounter,
     ) -> Arc<Handshakes> {
         let slots = Arc::new(Semaphore::new(limits.pending_max));
-        let (pending, recent_warnings) = Default::default();
-        Arc::new(Handshakes { endpoint, security, limits, slots, pending, failures, recent_warnings })
+        Arc::new(Handshakes { endpoint, security, limits, slots, pending: Mutex::default(), failures })
     }
 
     pub(super) fn is_plain_only(&self) -> bool {
@@ -135,18 +130,10 @@ impl Handshakes {
             self.failures.inc();
         }
         let (remote_addr, endpoint) = (remote.map(tracing::field::display), self.endpoint);
-        match !is_routine && self.may_warn() {
-            true => tracing::warn!(remote_addr, %error, "rejected connection on {endpoint} endpoint"),
-            false => tracing::debug!(remote_addr, %error, "rejected connection on {endpoint} endpoint"),
+        match is_routine {
+            false => tracing::warn!(remote_addr, %error, "rejected connection on {endpoint} endpoint"),
+            true => tracing::debug!(remote_addr, %error, "rejected connection on {endpoint} endpoint"),
         }
-    }
-
-    fn may_warn(&self) -> bool {
-        let mut recent = self.recent_warnings.lock();
-        recent.retain(|time| time.elapsed() < WARNING_INTERVAL);
-        let may_warn = recent.len() < WARNINGS_MAX;
-        recent.extend(may_warn.then(Instant::now));
-        may_warn
     }
 }
 

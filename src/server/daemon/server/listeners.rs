@@ -21,7 +21,7 @@ use super::facts::Running;
 use super::handshake::{HandshakeLimits, Handshakes, Security};
 use super::member::Member;
 use super::memory_limit::is_machine_size;
-use super::overload::Clients;
+use super::overload;
 use super::peer_port::PeerPort;
 use super::peer_san::SanVerifier;
 use super::port::{self, Http, Pool, Stage, Versions};
@@ -86,7 +86,7 @@ impl Ports {
         before.client = audited(before.client, audit.as_ref(), config);
         before.peer = audited(before.peer, audit.as_ref(), config);
         let mut ports = Self {
-            clients: client_pool(config, budget)?,
+            clients: client_pool(config, budget),
             peers: Pool::new(budget.auxiliary),
             probes: Pool::new(budget.auxiliary),
             client: Stage::new(before.client.clone(), Versions::Http1Only),
@@ -100,6 +100,12 @@ impl Ports {
             client_addresses: Vec::new(),
             audit,
         };
+        if let Some(limit_bytes) = config.memory_bytes {
+            overload::watch(
+                limit_bytes,
+                [&ports.clients, &ports.peers, &ports.probes].map(|pool| &pool.clients),
+            )?;
+        }
         ports.listen_for_peers(config, budget, tls.peer.as_ref(), metrics)?;
         ports.listen_for_clients(config, tls.client.as_ref(), metrics)?;
         tokio::spawn(
@@ -258,15 +264,14 @@ fn audited(routes: Router, audit: Option<&rpc::AuditLog>, config: &Config) -> Ro
     }
 }
 
-/// Requests are limited only by a cgroup or the flag, and not by the machine's memory.
+/// Requests have budgets only under a cgroup or the flag. `overload` alone protects the machine's memory.
 fn request_memory_bytes(config: &Config) -> Option<u64> {
     config.memory_bytes.filter(|bytes| !is_machine_size(*bytes))
 }
 
-fn client_pool(config: &Config, budget: Budget) -> io::Result<Pool> {
-    let memory_bytes = request_memory_bytes(config);
-    let clients = memory_bytes.map(Clients::watch).transpose()?;
-    Ok(Pool { clients, ..Pool::new(budget.clients.min(rpc::connections_max(memory_bytes))) })
+fn client_pool(config: &Config, budget: Budget) -> Pool {
+    let limit = budget.clients.min(rpc::connections_max(request_memory_bytes(config)));
+    Pool { is_paced: true, ..Pool::new(limit) }
 }
 
 fn http_options(config: &Config) -> Http {

@@ -1,7 +1,7 @@
 //! Finds the memory limit of this process: the smallest of its cgroup's, the parent cgroups' and the machine's.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const FLAG_BYTES_MIN: i64 = 32 << 20;
 
@@ -22,15 +22,50 @@ pub(super) fn is_machine_size(bytes: u64) -> bool {
     field(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:") == Some(bytes >> 10)
 }
 
-/// `read` returns an empty string for a missing file.
-fn detect(read: &dyn Fn(&Path) -> String) -> Option<u64> {
-    let (cgroups, mounts) = (read("/proc/self/cgroup".as_ref()), read("/proc/self/mountinfo".as_ref()));
-    let machine = field(&read("/proc/meminfo".as_ref()), "MemTotal:").map(|kib| kib << 10);
-    mounts.lines().filter_map(|mount| cgroup_limit(mount, &cgroups, read)).chain(machine).min()
+/// The statistics of the cgroup that counts socket buffers towards the memory limit. Only cgroup v2 does that.
+pub(super) struct SocketMemory(PathBuf);
+
+impl SocketMemory {
+    pub(super) fn find(limit_bytes: u64) -> Option<SocketMemory> {
+        Self::find_with(limit_bytes, &|path| fs::read_to_string(path).unwrap_or_default())
+    }
+
+    /// Ignores a cgroup with a higher limit, because its sockets may belong to other programs.
+    fn find_with(limit_bytes: u64, read: &dyn Fn(&Path) -> String) -> Option<SocketMemory> {
+        let sets_limit = |cgroup: &PathBuf| {
+            read(&cgroup.join("memory.max")).trim().parse().is_ok_and(|max: u64| max <= limit_bytes)
+        };
+        cgroups(read).into_iter().find(sets_limit).map(|cgroup| SocketMemory(cgroup.join("memory.stat")))
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        field(&fs::read_to_string(&self.0).unwrap_or_default(), "sock ").unwrap_or(0)
+    }
 }
 
-/// Returns the limit that applies in the hierarchy of one line of `mountinfo`.
-fn cgroup_limit(mount: &str, cgroups: &str, read: &dyn Fn(&Path) -> String) -> Option<u64> {
+/// `read` returns an empty string for a missing file.
+fn detect(read: &dyn Fn(&Path) -> String) -> Option<u64> {
+    let machine = field(&read("/proc/meminfo".as_ref()), "MemTotal:").map(|kib| kib << 10);
+    let limits = cgroups(read).into_iter().flat_map(|cgroup| {
+        let read = |name| read(&cgroup.join(name));
+        [
+            read("memory.max").trim().parse().ok(),
+            read("memory.limit_in_bytes").trim().parse().ok(),
+            // In v1, this includes the parents that a container cannot see.
+            field(&read("memory.stat"), "hierarchical_memory_limit"),
+        ]
+    });
+    limits.flatten().chain(machine).min()
+}
+
+/// Returns the directories of this process's cgroups and their parents, innermost first.
+fn cgroups(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
+    let (cgroups, mounts) = (read("/proc/self/cgroup".as_ref()), read("/proc/self/mountinfo".as_ref()));
+    mounts.lines().filter_map(|mount| cgroups_below(mount, &cgroups)).flatten().collect()
+}
+
+/// Like [`cgroups`], for the hierarchy of one line of `mountinfo`.
+fn cgroups_below(mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
     let (location, source) = mount.split_once(" - ")?;
     let lists = |names: &str, name| names.split(',').any(|listed| listed == name);
     // cgroup v2 has one hierarchy, which lists no controller.
@@ -45,16 +80,7 @@ fn cgroup_limit(mount: &str, cgroups: &str, read: &dyn Fn(&Path) -> String) -> O
         location.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
     let (root, mount_point) = (fields.next()?, fields.next()?);
     let cgroup = Path::new(cgroup).strip_prefix(root).ok()?;
-    let limits = cgroup.ancestors().flat_map(|cgroup| {
-        let read = |name| read(&Path::new(&mount_point).join(cgroup).join(name));
-        [
-            read("memory.max").trim().parse().ok(),
-            read("memory.limit_in_bytes").trim().parse().ok(),
-            // In v1, this includes the parents that a container cannot see.
-            field(&read("memory.stat"), "hierarchical_memory_limit"),
-        ]
-    });
-    limits.flatten().min()
+    Some(cgroup.ancestors().map(|cgroup| Path::new(&mount_point).join(cgroup)).collect())
 }
 
 fn field(text: &str, name: &str) -> Option<u64> {
@@ -96,6 +122,21 @@ mod tests {
         assert_eq!(limit(mounts, cgroups, &[unlimited]), Some(8192));
         let parent = ("/cg/memory/memory.stat", "rss 1\nhierarchical_memory_limit 50\n");
         assert_eq!(limit(mounts, cgroups, &[unlimited, parent]), Some(50));
+    }
+
+    #[test]
+    fn socket_memory_is_read_from_the_cgroup_that_sets_the_limit() {
+        let read = |path: &Path| {
+            String::from(match path.to_str().unwrap() {
+                "/proc/self/mountinfo" => "30 24 0:26 / /cg rw - cgroup2 cgroup2 rw",
+                "/proc/self/cgroup" => "0::/pod/db",
+                "/cg/pod/db/memory.max" => "max\n",
+                "/cg/pod/memory.max" => "200\n",
+                _ => "",
+            })
+        };
+        assert_eq!(SocketMemory::find_with(200, &read).unwrap().0, Path::new("/cg/pod/memory.stat"));
+        assert!(SocketMemory::find_with(100, &read).is_none());
     }
 
     #[test]

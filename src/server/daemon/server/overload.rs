@@ -3,36 +3,47 @@
 //! The budgets in `rpc::memory` and `rpc::reads` count estimates. They cannot count what stalled clients leave in
 //! HTTP and TLS buffers, so this is their backstop:
 //!
-//! | Anonymous memory | Action |
+//! | Anonymous memory and socket buffers | Action |
 //! |---|---|
 //! | 3/8 of the limit | The allocator returns freed memory at once |
 //! | 3/4 of the limit | Client traffic is paced, and each budget admits one large request or response at a time |
-//! | 7/8 of the limit, and still growing | The connections with the most open calls are closed |
+//! | 7/8 of the limit, and still growing | The connections that hold the most memory are closed |
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use crate::rpc::CallTicket;
+use super::memory_limit::SocketMemory;
+use crate::rpc::CALL_BYTES;
+use crate::rpc::footprint::{Footprint, Load};
 use crate::rpc::pressure::{self, Reading};
 
 /// The interval is the time in which this rate, in bytes per millisecond, would use up the free memory.
 const GROWTH_RATE_MAX: u64 = 1 << 20;
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// Up to this many connections and calls are never closed, because they cannot be the cause.
-const LOAD_MIN: usize = 32;
+/// The shortest time between two readings of the cgroup's statistics, which the kernel must collect first.
+const SOCKET_READING_INTERVAL: Duration = Duration::from_millis(50);
+/// Connections that hold no more than this together are never closed, because they cannot be the cause.
+const SPARED_BYTES: usize = 256 << 10;
+/// A buffer weighs more the longer it has not moved, within these bounds.
+const STALL_MIN: Duration = Duration::from_millis(10);
+const STALL_MAX: Duration = Duration::from_secs(1);
 
-/// A client connection that may be closed to free memory.
+/// An HTTP connection, which may be closed to free its memory or its place.
 #[derive(Default)]
 pub(super) struct Client {
-    pub(super) ticket: CallTicket,
+    pub(super) footprint: Arc<Footprint>,
+    /// `None` on a Unix socket.
+    host: Option<IpAddr>,
     is_shed: AtomicBool,
     waker: AtomicWaker,
 }
@@ -43,10 +54,24 @@ impl Client {
         if io.is_pending() {
             self.waker.register(cx.waker());
         }
-        match self.is_shed.load(Ordering::Acquire) {
+        match self.is_shed() {
             true => Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
             false => io,
         }
+    }
+
+    /// Like [`Client::check`], for a handshake.
+    pub(super) async fn unless_shed<T>(&self, io: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let mut io = std::pin::pin!(io);
+        std::future::poll_fn(|cx| {
+            let polled = io.as_mut().poll(cx);
+            self.check(cx, polled)
+        })
+        .await
+    }
+
+    pub(super) fn is_shed(&self) -> bool {
+        self.is_shed.load(Ordering::Acquire)
     }
 
     fn shed(&self) {
@@ -55,38 +80,13 @@ impl Client {
     }
 }
 
-/// The open client connections, oldest first.
+/// The open connections of a pool, oldest first.
 #[derive(Default)]
 pub(super) struct Clients(Mutex<Vec<Weak<Client>>>);
 
 impl Clients {
-    /// Watches the memory on a thread of its own, because overload delays the runtime's timers. It ends when the
-    /// result is dropped.
-    pub(super) fn watch(limit_bytes: u64) -> io::Result<Arc<Self>> {
-        let clients = Arc::new(Self::default());
-        let watched = Arc::downgrade(&clients);
-        thread::Builder::new().name("memory".into()).spawn(move || {
-            if let Err(error) = pressure::start(limit_bytes) {
-                tracing::warn!(%error, "cannot measure this process's memory; mount /proc");
-            }
-            let mut policy = Policy { limit_bytes, shed_at_bytes: 0 };
-            while let Some((clients, Reading { bytes, headroom_bytes })) =
-                watched.upgrade().zip(pressure::measure())
-            {
-                if policy.must_shed(bytes) {
-                    clients.shed(bytes, limit_bytes);
-                }
-                drop(clients);
-                let interval = Duration::from_millis(headroom_bytes / GROWTH_RATE_MAX);
-                thread::park_timeout(interval.clamp(pressure::TICK, INTERVAL_MAX));
-            }
-            pressure::stop();
-        })?;
-        Ok(clients)
-    }
-
-    pub(super) fn add(&self) -> Arc<Client> {
-        let (client, mut clients) = (Arc::default(), self.0.lock());
+    pub(super) fn add(&self, host: Option<IpAddr>) -> Arc<Client> {
+        let (client, mut clients) = (Arc::new(Client { host, ..Client::default() }), self.0.lock());
         if clients.len() == clients.capacity() {
             clients.retain(|client| client.strong_count() > 0);
         }
@@ -95,51 +95,100 @@ impl Clients {
     }
 
     fn open(&self) -> Vec<Arc<Client>> {
-        let clients = self.0.lock();
-        clients
-            .iter()
-            .filter_map(Weak::upgrade)
-            .filter(|client| !client.is_shed.load(Ordering::Relaxed))
-            .collect()
+        self.0.lock().iter().filter_map(Weak::upgrade).filter(|client| !client.is_shed()).collect()
     }
 
-    /// Closes the oldest of the connections that have the fewest calls.
+    /// Closes one connection to make way for a new one.
     pub(super) fn evict_one(&self) {
-        self.open()
-            .iter()
-            .min_by_key(|client| Arc::strong_count(&client.ticket))
-            .inspect(|client| client.shed());
-    }
-
-    fn shed(&self, memory_bytes: u64, limit_bytes: u64) {
         let open = self.open();
-        let loads: Vec<_> = open.iter().map(|client| Arc::strong_count(&client.ticket)).collect();
-        let victims = choose_victims(&loads);
-        victims.iter().for_each(|victim| open[*victim].shed());
-        if !victims.is_empty() {
-            tracing::warn!(
-                connections = victims.len(),
-                memory_bytes,
-                limit_bytes,
-                "memory is nearly exhausted; closed the busiest client connections; raise the memory limit"
-            );
-        }
+        let loads: Vec<_> = open.iter().map(|client| (client.host, client.footprint.load())).collect();
+        choose_evicted(&loads).inspect(|evicted| open[*evicted].shed());
     }
 }
 
-/// Returns the connections that have a quarter of the load, the busiest and newest first. A connection's load is its
-/// number of calls plus one.
-fn choose_victims(loads: &[usize]) -> Vec<usize> {
-    let total: usize = loads.iter().sum();
+/// Watches the memory on a thread of its own, because overload delays the runtime's timers. It ends when a pool is
+/// dropped.
+pub(super) fn watch(limit_bytes: u64, pools: [&Arc<Clients>; 3]) -> io::Result<()> {
+    let pools = pools.map(Arc::downgrade);
+    let monitor = move || {
+        if let Err(error) = pressure::start(limit_bytes) {
+            tracing::warn!(%error, "cannot measure this process's memory; mount /proc");
+        }
+        let (sockets, mut sockets_due) = (SocketMemory::find(limit_bytes), Instant::now());
+        let mut policy = Policy { limit_bytes, shed_at_bytes: 0 };
+        while pools.iter().all(|pool| pool.strong_count() > 0) {
+            if let Some(sockets) = sockets.as_ref().filter(|_| Instant::now() >= sockets_due) {
+                pressure::report_socket_bytes(sockets.bytes());
+                sockets_due = Instant::now() + SOCKET_READING_INTERVAL;
+            }
+            let Some(Reading { bytes, headroom_bytes }) = pressure::measure() else { break };
+            if policy.must_shed(bytes) {
+                let open: Vec<_> =
+                    pools.iter().filter_map(Weak::upgrade).flat_map(|pool| pool.open()).collect();
+                shed(&open, bytes, limit_bytes);
+            }
+            let interval = Duration::from_millis(headroom_bytes / GROWTH_RATE_MAX);
+            thread::park_timeout(interval.clamp(pressure::TICK, INTERVAL_MAX));
+        }
+        pressure::stop();
+    };
+    thread::Builder::new().name("memory".into()).spawn(monitor).map(drop)
+}
+
+fn shed(open: &[Arc<Client>], memory_bytes: u64, limit_bytes: u64) {
+    let loads: Vec<_> = open.iter().map(|client| client.footprint.load()).collect();
+    let victims = choose_victims(&loads);
+    victims.iter().for_each(|victim| open[*victim].shed());
+    if let Some(first) = victims.first() {
+        tracing::warn!(
+            connections = victims.len(),
+            worst_host = open[*first].host.map(tracing::field::display),
+            memory_bytes,
+            limit_bytes,
+            "memory is nearly exhausted; closed the connections that hold the most; fix those clients or raise the \
+             memory limit"
+        );
+    }
+}
+
+/// Returns the connections that hold a quarter of the memory, the worst and newest first.
+///
+/// Only the larger kind of memory counts: buffers or calls. So a client with many idle watches is not closed for the
+/// buffers of stalled readers, nor a reader for a flood of calls.
+fn choose_victims(loads: &[Load]) -> Vec<usize> {
+    let total = |bytes: fn(&Load) -> usize| loads.iter().map(bytes).sum::<usize>();
+    let (buffered, calls) = (total(|load| load.buffered_bytes), total(|load| load.calls * CALL_BYTES));
+    let bytes = |load: &Load| if buffered >= calls { load.buffered_bytes } else { load.calls * CALL_BYTES };
+    let weight = |load: &Load| match buffered >= calls {
+        true => load.stalled.clamp(STALL_MIN, STALL_MAX).as_millis(),
+        false => 1,
+    };
     let mut victims: Vec<_> = (0..loads.len()).collect();
-    victims.sort_unstable_by_key(|&index| Reverse((loads[index], index)));
-    let mut left = total;
+    victims.sort_unstable_by_key(|&index| {
+        Reverse((bytes(&loads[index]) as u128 * weight(&loads[index]), index))
+    });
+    let mut left = buffered.max(calls);
+    let kept = SPARED_BYTES.max(left / 4 * 3);
     victims.retain(|&index| {
-        let is_needed = left > LOAD_MIN.max(total / 4 * 3);
-        left -= loads[index];
+        let is_needed = left > kept;
+        left -= bytes(&loads[index]);
         is_needed
     });
     victims
+}
+
+/// Returns the oldest of the connections with the fewest calls, from the host that has the most connections. One that
+/// has never made a call goes first, unless it is in the newest quarter and may still be in its handshake.
+fn choose_evicted(connections: &[(Option<IpAddr>, Load)]) -> Option<usize> {
+    let mut hosts = HashMap::<_, usize>::new();
+    connections.iter().for_each(|(host, _)| *hosts.entry(host).or_default() += 1);
+    let most = *hosts.values().max()?;
+    let candidates = connections.iter().enumerate().filter(|(_, (host, _))| hosts[host] == most);
+    let newest = candidates.clone().count() * 3 / 4;
+    let evicted = candidates
+        .enumerate()
+        .min_by_key(|(rank, (_, (_, load)))| (load.calls, load.has_called || *rank >= newest));
+    evicted.map(|(_, (index, _))| index)
 }
 
 struct Policy {
@@ -168,19 +217,36 @@ mod tests {
         assert_eq!(decisions, [false, false, true, false, true, false, true]);
     }
 
-    #[test]
-    fn an_idle_connection_is_evicted_before_a_busy_or_a_new_one() {
-        let clients = Clients::default();
-        let open = [(); 3].map(|()| clients.add());
-        let _call = open[0].ticket.clone();
-        clients.evict_one();
-        assert_eq!(open.map(|client| client.is_shed.load(Ordering::Relaxed)), [false, true, false]);
+    fn calls(calls: usize) -> Load {
+        Load { calls, has_called: true, ..Load::default() }
+    }
+
+    fn buffers(kib: usize, stalled_millis: u64) -> Load {
+        Load { buffered_bytes: kib << 10, stalled: Duration::from_millis(stalled_millis), ..calls(1) }
     }
 
     #[test]
-    fn the_busiest_connections_go_first_and_a_few_always_stay() {
-        assert_eq!(choose_victims(&[2, 900, 1, 100]), [1]);
-        assert_eq!(choose_victims(&[10; 8]), [7, 6]);
-        assert!(choose_victims(&[2; 16]).is_empty());
+    fn the_host_with_the_most_connections_loses_its_least_used_one() {
+        let (one, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
+        let unused = Load::default();
+        assert_eq!(choose_evicted(&[(one, calls(0)), (other, calls(2)), (other, calls(1))]), Some(2));
+        assert_eq!(choose_evicted(&[calls(0), unused, unused, unused].map(|load| (one, load))), Some(1));
+        assert_eq!(choose_evicted(&[calls(1), calls(0), calls(0), unused].map(|load| (one, load))), Some(1));
+        assert_eq!(choose_evicted(&[]), None);
+    }
+
+    #[test]
+    fn stalled_readers_go_before_a_client_with_many_watches_or_a_moving_response() {
+        let loads = [vec![calls(200), buffers(1000, 0)], vec![buffers(100, 2000); 500]].concat();
+        let victims = choose_victims(&loads);
+        assert_eq!((victims.len(), victims.iter().min()), (128, Some(&374)));
+    }
+
+    #[test]
+    fn a_flood_of_calls_closes_its_own_connection_and_a_few_always_stay() {
+        assert_eq!(choose_victims(&[calls(2), calls(900), buffers(1000, 2000), calls(100)]), [1]);
+        assert_eq!(choose_victims(&[calls(10); 8]), [7, 6]);
+        assert!(choose_victims(&[calls(2); 16]).is_empty());
+        assert!(choose_victims(&[calls(0); 1000]).is_empty());
     }
 }

@@ -54,8 +54,15 @@ impl PeerPort {
                 }
             }
             Some(Accepted::Http(stream)) => match self.pool.permits.clone().try_acquire_owned() {
-                Ok(permit) => serve_connection(stream, self.pool.slot(permit), self.stage, self.http).await,
-                Err(_) => tracing::debug!("too many HTTP connections on the peer port"),
+                Ok(permit) => {
+                    let slot = self.pool.slot(permit, stream.socket());
+                    serve_connection(stream, slot, self.stage, self.http).await;
+                }
+                Err(_) => {
+                    tracing::debug!("too many HTTP connections on the peer port");
+                    // Otherwise idle connections would also refuse the retry.
+                    self.pool.clients.evict_one();
+                }
             },
             None => {}
         }

@@ -6,15 +6,16 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use axum::body::Body;
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use kvorum_telemetry::http_guard::Encrypted;
-use kvorum_tls::{PeerIdentity, Protocol, Stream};
+use kvorum_tls::{PeerIdentity, Protocol, Socket, Stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -134,28 +135,36 @@ pub(super) struct Pool {
     pub(super) permits: Arc<Semaphore>,
     pub(super) stop: CancellationToken,
     pub(super) tracker: TaskTracker,
-    /// Set if connections are closed when memory runs out.
-    pub(super) clients: Option<Arc<Clients>>,
+    pub(super) clients: Arc<Clients>,
+    /// Whether its connections slow down when memory is short.
+    pub(super) is_paced: bool,
 }
 
 impl Pool {
     pub(super) fn new(limit: usize) -> Pool {
         let permits = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
-        Pool { permits, stop: CancellationToken::new(), tracker: TaskTracker::new(), clients: None }
+        Pool {
+            permits,
+            stop: CancellationToken::new(),
+            tracker: TaskTracker::new(),
+            clients: Arc::default(),
+            is_paced: false,
+        }
     }
 
-    /// Under a memory limit, idle clients can fill the pool, so it evicts them rather than starve probes and renewals.
+    /// Idle clients can fill the pool, so it evicts them rather than starve probes and renewals.
     async fn wait_for_place(&self) -> Option<OwnedSemaphorePermit> {
         loop {
             match tokio::time::timeout(EVICTION_INTERVAL, self.permits.clone().acquire_owned()).await {
                 Ok(permit) => return permit.ok(),
-                Err(_) => self.clients.iter().for_each(|clients| clients.evict_one()),
+                Err(_) => self.clients.evict_one(),
             }
         }
     }
 
-    pub(super) fn slot(&self, permit: OwnedSemaphorePermit) -> ConnectionSlot {
-        ConnectionSlot { _permit: permit, client: self.clients.as_ref().map(|clients| clients.add()) }
+    pub(super) fn slot(&self, permit: OwnedSemaphorePermit, socket: &Socket) -> ConnectionSlot {
+        let host = socket.remote_address().ok().flatten().map(|address| address.ip());
+        ConnectionSlot { _permit: permit, client: self.clients.add(host), is_paced: self.is_paced }
     }
 
     /// Closes the listeners and waits for the connections to finish their requests.
@@ -166,7 +175,7 @@ impl Pool {
     }
 }
 
-/// Serves HTTP until the pool is drained. While the pool is full, new connections wait in the listen backlog.
+/// Serves HTTP until the pool is drained. While the pool is full, each new connection evicts an old one.
 pub(super) async fn serve(
     listener: Listener,
     handshakes: Arc<Handshakes>,
@@ -189,7 +198,7 @@ pub(super) async fn serve(
                 );
             }
             let Some(permit) = pool.wait_for_place().await else { return };
-            let place = pool.slot(permit);
+            let place = pool.slot(permit, &socket);
             if handshakes.is_plain_only() {
                 pool.tracker.spawn(serve_connection(socket.into(), place, stage.clone(), http));
                 continue;
@@ -197,7 +206,9 @@ pub(super) async fn serve(
             let slot = handshakes.reserve(&socket).await;
             let (handshakes, stage, stop) = (Arc::clone(&handshakes), stage.clone(), pool.stop.clone());
             pool.tracker.spawn(async move {
-                let handshake = handshakes.supervise(slot, handshakes.negotiate(socket, stage.protocols()));
+                let client = place.client.clone();
+                let handshake = client.unless_shed(handshakes.negotiate(socket, stage.protocols()));
+                let handshake = handshakes.supervise(slot, handshake);
                 if let Some(Some(stream)) = stop.run_until_cancelled(handshake).await {
                     serve_connection(stream, place, stage, http).await;
                 }
@@ -213,34 +224,37 @@ pub(super) async fn serve_connection(mut stream: Stream, slot: ConnectionSlot, s
     let current = stage.0.load_full();
     let mut received = Bytes::new();
     if let Some(ready) = current.ready.as_ref().filter(|ready| !ready.is_cancelled()) {
-        let request = tokio::time::timeout(http.header_timeout, hold::wait_for_request(&mut stream, ready));
+        let request = slot.client.unless_shed(hold::wait_for_request(&mut stream, ready));
+        let request = tokio::time::timeout(http.header_timeout, request);
         let Some(Ok(Ok(bytes))) = current.over.run_until_cancelled(request).await else { return };
         received = bytes;
     }
     let is_tls = stream.is_tls();
-    let origin = rpc::Origin::new(stream.socket().remote_address().ok().flatten());
-    let identity = stream.peer_names().map(|names| PeerIdentity { common_name: names.common_name.into() });
+    let certificate = stream.peer_names();
+    let origin = rpc::Origin::new(stream.socket().remote_address().ok().flatten(), certificate.as_ref());
+    let identity = certificate.map(|names| PeerIdentity { common_name: names.common_name.into() });
     let routes = TowerToHyperService::new(current.routes.clone());
-    let (methods, client) = (current.methods.clone(), slot.client.clone());
+    let (methods, footprint) = (current.methods.clone(), slot.client.footprint.clone());
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         header_trace::trace(&request);
-        request.extensions_mut().insert(origin);
+        request.extensions_mut().insert(origin.clone());
         if is_tls {
             request.extensions_mut().insert(Encrypted);
         }
         if let Some(identity) = &identity {
             request.extensions_mut().insert(identity.clone());
         }
-        let request = drain_on_drop(request);
-        match methods.get(request.uri().path()) {
-            Some(method) => {
-                let ticket = client.as_ref().map(|client| client.ticket.clone());
-                Box::pin(method.clone().serve(request, ticket)).left_future()
-            }
+        let (request, call) = footprint.open(request);
+        let request = drain_on_drop(request.map(Body::new));
+        let response = match methods.get(request.uri().path()) {
+            Some(method) => Box::pin(method.clone().serve(request)).left_future(),
             None => Box::pin(routes.call(request)).right_future(),
-        }
+        };
+        response.map_ok(|response| response.map(|body| call.respond(body)))
     });
-    let (stream, output) = coalesce::wrap(Connection::new(stream, received, slot, http.header_timeout));
+    let unsent_bytes_max = rpc::stream_window_bytes(http.memory_bytes) / 2;
+    let connection = Connection::new(stream, received, slot, http.header_timeout, unsent_bytes_max);
+    let (stream, output) = coalesce::wrap(connection);
     let io = TokioIo::new(stream);
     let ended = match current.versions {
         // `serve_connection_with_upgrades` would ignore `http1_only`.
@@ -315,7 +329,8 @@ mod tests {
         for sent in ["", "PRI * HTTP/2.0\r\n", "GET /health HTTP/1.1\r\nHost: localhost\r\nAccept:"] {
             let (mut client, server) = UnixStream::pair().unwrap();
             client.write_all(sent.as_bytes()).await.unwrap();
-            let slot = pool.slot(pool.permits.clone().try_acquire_owned().unwrap());
+            let server = Socket::from(server);
+            let slot = pool.slot(pool.permits.clone().try_acquire_owned().unwrap(), &server);
             let served =
                 serve_connection(server.into(), slot, Stage::new(Router::new(), Versions::Any), http);
             assert!(tokio::time::timeout(Duration::from_secs(20), served).await.is_ok(), "{sent:?}");

@@ -11,16 +11,14 @@ use bytes::Bytes;
 use http::{Request, Version, header};
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_BYTES_MAX: usize = 256 << 10;
 
 /// Leaves HTTP/1 and gRPC requests as they are.
-pub(super) fn drain_on_drop(request: Request<Incoming>) -> Request<Body> {
+pub(super) fn drain_on_drop(request: Request<Body>) -> Request<Body> {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-    let request = request.map(Body::new);
     if is_grpc || request.version() != Version::HTTP_2 {
         return request;
     }

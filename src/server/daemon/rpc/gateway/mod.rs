@@ -74,7 +74,7 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     let (route, origin) =
         (table::find(request.uri().path()), Origin::of(request.extensions()).through_gateway());
     let audit_refusal =
-        |code: Code| route.iter().for_each(|route| gateway.audit_refusal(route, origin, code));
+        |code: Code| route.iter().for_each(|route| gateway.audit_refusal(route, origin.clone(), code));
     let identity = request.extensions().get::<PeerIdentity>();
     if identity.is_some_and(|peer| !peer.common_name.is_empty()) && (gateway.options.rejects_common_name)() {
         audit_refusal(Code::InvalidArgument);
@@ -86,9 +86,11 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Respons
     let result = match route {
         None => Err(Status::not_found("Not Found")),
         Some(route) if websocket::is_upgrade(request.headers()) => {
-            websocket::upgrade(gateway.clone(), route, origin, request).await
+            websocket::upgrade(gateway.clone(), route, origin.clone(), request).await
         }
-        Some(route) if request.method() == Method::POST => post(&gateway, route, origin, request).await,
+        Some(route) if request.method() == Method::POST => {
+            post(&gateway, route, origin.clone(), request).await
+        }
         Some(_) => Err(Status::unimplemented("Method Not Allowed")),
     };
     result.unwrap_or_else(|status| {

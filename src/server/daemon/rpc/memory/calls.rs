@@ -13,7 +13,7 @@ use crate::rpc::meter::MessageCounter;
 use crate::rpc::status;
 
 /// Estimated memory of an open call without its messages.
-const CALL_BYTES: usize = 8 << 10;
+pub(crate) const CALL_BYTES: usize = 8 << 10;
 /// A stream keeps a buffer for its largest message, and a watch filter of one byte is decoded into four.
 const STREAM_MESSAGE_COPIES: usize = 6;
 /// A compressed message up to this size is not counted. A larger one counts as fully expanded.

@@ -7,10 +7,11 @@
 //! | `elements` | the repeated fields of one message | the call is refused |
 //!
 //! These budgets work from estimates, and they are not all full at once. `pressure` measures the memory, in case
-//! they are, or stalled clients hold more than was estimated.
+//! they are, or stalled clients hold more than was estimated. `footprint` then shows which connections hold it.
 
 mod calls;
 mod elements;
+pub(crate) mod footprint;
 pub(crate) mod pressure;
 mod uploads;
 
@@ -20,6 +21,7 @@ use axum::body::Body;
 use kvorum_telemetry::metrics::RpcKind;
 use tonic::Status;
 
+pub(crate) use self::calls::CALL_BYTES;
 pub(super) use self::calls::Charge;
 use self::calls::{Calls, Class};
 use self::elements::Elements;

@@ -3,12 +3,14 @@
 //! Bytes that clients send or are sent use up an allowance, and the memory is measured again when it is gone. The
 //! allowance is a quarter of the free memory, so even a burst cannot pass the limit unnoticed. Under pressure, only
 //! `server::overload` renews it, which limits the growth to a rate that its shedding can follow.
+//!
+//! The memory is the process's anonymous pages plus the kernel's socket buffers, which a cgroup charges to it too.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::thread::{self, Thread};
 use std::time::Duration;
@@ -24,6 +26,9 @@ const ALLOWANCE_DIVISOR: u64 = 256;
 static GAUGE: Mutex<Option<Gauge>> = Mutex::new(None);
 static IS_HIGH: AtomicBool = AtomicBool::new(false);
 static ALLOWANCE: AtomicI64 = AtomicI64::new(i64::MAX);
+/// The socket buffers as the connections estimate them, and as the cgroup last reported them. The larger one counts.
+static ESTIMATED_SOCKET_BYTES: AtomicU64 = AtomicU64::new(0);
+static REPORTED_SOCKET_BYTES: AtomicU64 = AtomicU64::new(0);
 
 struct Gauge {
     statm: File,
@@ -33,7 +38,7 @@ struct Gauge {
     is_releasing_eagerly: bool,
 }
 
-/// One measurement of the anonymous memory.
+/// One measurement of the memory.
 #[derive(Clone, Copy)]
 pub(crate) struct Reading {
     pub(crate) bytes: u64,
@@ -65,7 +70,7 @@ pub(crate) fn measure() -> Option<Reading> {
 
 impl Gauge {
     fn measure(&mut self) -> Option<Reading> {
-        let (bytes, eighth) = (anonymous_bytes(&self.statm)?, self.limit_bytes / 8);
+        let (bytes, eighth) = (anonymous_bytes(&self.statm)? + socket_bytes(), self.limit_bytes / 8);
         let is_eager = bytes >= eighth * if self.is_releasing_eagerly { 2 } else { 3 };
         if std::mem::replace(&mut self.is_releasing_eagerly, is_eager) != is_eager {
             kvorum_allocator::release_eagerly(is_eager);
@@ -87,6 +92,19 @@ fn anonymous_bytes(statm: &File) -> Option<u64> {
     let mut pages = str::from_utf8(&buffer[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
     let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
     Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+}
+
+fn socket_bytes() -> u64 {
+    ESTIMATED_SOCKET_BYTES.load(Ordering::Relaxed).max(REPORTED_SOCKET_BYTES.load(Ordering::Relaxed))
+}
+
+/// Changes one connection's part of the socket buffers.
+pub(super) fn replace_socket_estimate(old_bytes: usize, new_bytes: usize) {
+    ESTIMATED_SOCKET_BYTES.fetch_add((new_bytes as u64).wrapping_sub(old_bytes as u64), Ordering::Relaxed);
+}
+
+pub(crate) fn report_socket_bytes(bytes: u64) {
+    REPORTED_SOCKET_BYTES.store(bytes, Ordering::Relaxed);
 }
 
 /// While this holds, each budget admits one large request or response at a time.
@@ -134,6 +152,21 @@ impl Pacer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn socket_buffers_count_as_memory() {
+        let (statm, monitor) = (File::open("/proc/self/statm").unwrap(), thread::current());
+        // The limit is so large that the other tests are not paced.
+        let mut gauge = Gauge { statm, limit_bytes: 1 << 50, monitor, is_releasing_eagerly: false };
+        let mut tebibytes = || gauge.measure().unwrap().bytes >> 40;
+        replace_socket_estimate(0, 1 << 40);
+        assert_eq!(tebibytes(), 1);
+        report_socket_bytes(2 << 40);
+        assert_eq!(tebibytes(), 2);
+        replace_socket_estimate(1 << 40, 0);
+        report_socket_bytes(0);
+        assert_eq!(tebibytes(), 0);
+    }
 
     #[test]
     fn touched_memory_is_measured() {

@@ -1,5 +1,9 @@
 //! The audit log: one JSON line for each write or administrative call, written when the call ends.
+//!
+//! A call that may have changed something is always recorded, with all of its writes. A refused call lists only its
+//! first writes, and its record is throttled unless the caller is identified.
 
+use std::num::NonZero;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -7,7 +11,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
-use kvorum_telemetry::logs::{self, Queue};
+use kvorum_telemetry::logs::{self, Queue, Throttle};
 use kvorum_telemetry::metrics::code_name;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -18,6 +22,8 @@ use super::describe::{KeyUse, Operation, Outcome};
 use super::{Origin, Principal, Trace, printable};
 use crate::rpc::AuthOptions;
 
+const REFUSED_WRITES_MAX: usize = 4;
+
 #[derive(Clone)]
 pub(crate) struct AuditLog(Arc<Inner>);
 
@@ -26,6 +32,8 @@ struct Inner {
     member: String,
     /// Locked until a record is queued, so that the numbers are in order.
     sequence: Mutex<u64>,
+    /// For the refused calls of unidentified callers.
+    throttle: Mutex<Throttle>,
 }
 
 /// It begins like a line of the server's log, so that both can go to one collector.
@@ -42,17 +50,24 @@ struct Record<'a> {
     method: &'a str,
     remote: String,
     #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     credential: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     writes: Vec<Write>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    omitted_writes: Option<NonZero<usize>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     arguments: Option<&'a Value>,
     code: &'a str,
     #[serde(flatten)]
     outcome: Option<&'a Outcome>,
     took_micros: u128,
+    /// The throttled records since the last one that passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suppressed: Option<NonZero<u64>>,
 }
 
 #[derive(Serialize)]
@@ -83,12 +98,13 @@ impl Write {
 impl AuditLog {
     pub(crate) fn open(output: &logs::Output, member: &str) -> Result<AuditLog, logs::Error> {
         let queue = Queue::open_audit(output)?;
-        Ok(AuditLog(Arc::new(Inner { queue, member: member.to_owned(), sequence: Mutex::new(0) })))
+        let throttle = Mutex::new(Throttle::new("audit"));
+        Ok(AuditLog(Arc::new(Inner { queue, member: member.to_owned(), sequence: Mutex::new(0), throttle })))
     }
 
     pub(in crate::rpc) fn record_call(&self, path: &str, trace: &Trace, code: Code, took: Duration) {
         let protocol = if trace.origin.is_gateway { "gateway" } else { "grpc" };
-        self.record(protocol, path, trace, code_name(code as i32), took);
+        self.record(protocol, path, trace, code_name(code as i32), trace.may_have_effect(code), took);
     }
 
     /// Records the requests to `/kvorum/` that may change something, whether or not `router` serves them.
@@ -96,7 +112,23 @@ impl AuditLog {
         router.layer(middleware::from_fn_with_state(Arc::new((self.clone(), auth.clone())), record_route))
     }
 
-    fn record(&self, protocol: &'static str, method: &str, trace: &Trace, code: &str, took: Duration) {
+    fn record(
+        &self,
+        protocol: &'static str,
+        method: &str,
+        trace: &Trace,
+        code: &str,
+        may_have_effect: bool,
+        took: Duration,
+    ) {
+        let mut throttle = (!may_have_effect && !trace.is_identified()).then(|| self.0.throttle.lock());
+        let Some(suppressed) = throttle.as_mut().map_or(Some(0), |throttle| throttle.admit(Instant::now()))
+        else {
+            return;
+        };
+        let mut unlisted = trace.keys().iter().filter(|key| key.is_write());
+        let writes_max = if may_have_effect { usize::MAX } else { REFUSED_WRITES_MAX };
+        let writes = unlisted.by_ref().take(writes_max).map(Write::of).collect();
         let (request, principal) = (trace.request.get(), trace.principal.get());
         let mut sequence = self.0.sequence.lock();
         *sequence += 1;
@@ -109,17 +141,23 @@ impl AuditLog {
             protocol,
             method,
             remote: trace.origin.remote(),
+            certificate: trace.origin.certificate.as_deref(),
             user: principal.and_then(Principal::printable_user),
             credential: principal.map(|principal| principal.credential),
-            writes: trace.keys().iter().filter(|key| key.is_write()).map(Write::of).collect(),
+            writes,
+            omitted_writes: NonZero::new(unlisted.count()),
             arguments: request.map(|request| &request.arguments).filter(|arguments| !arguments.is_null()),
             code,
             outcome: trace.outcome.get(),
             took_micros: took.as_micros(),
+            suppressed: NonZero::new(suppressed),
         };
         let mut line = serde_json::to_vec(&record).expect("a record is valid JSON");
         line.push(b'\n');
         self.0.queue.push(&line);
+        if let Some(mut throttle) = throttle {
+            throttle.charge(line.len(), Instant::now());
+        }
     }
 }
 
@@ -130,13 +168,14 @@ struct RouteCall<'a> {
     origin: Origin,
     principal: Principal,
     code: String,
+    is_success: bool,
     started: Instant,
 }
 
 impl Drop for RouteCall<'_> {
     fn drop(&mut self) {
-        let trace = Trace::identified(self.origin, self.principal.clone());
-        self.log.record("http", &self.method, &trace, &self.code, self.started.elapsed());
+        let trace = Trace::identified(self.origin.clone(), self.principal.clone());
+        self.log.record("http", &self.method, &trace, &self.code, self.is_success, self.started.elapsed());
     }
 }
 
@@ -155,10 +194,12 @@ async fn record_route(
         origin: Origin::of(request.extensions()),
         principal: auth.principal_without_store(request.headers(), request.extensions()),
         code: code_name(Code::Cancelled as i32).to_owned(),
+        is_success: false,
         started: Instant::now(),
     };
     let response = next.run(request).await;
     call.code = response.status().as_str().to_owned();
+    call.is_success = response.status().is_success();
     if let Some(principal) = response.extensions().get::<Principal>() {
         call.principal = principal.clone();
     }

@@ -15,15 +15,20 @@ mod trace;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use kvorum_tls::CertificateNames;
+
 pub(super) use self::activity::Activity;
 pub(crate) use self::audit::AuditLog;
 pub(super) use self::describe::{Describe, Outcome};
 pub(super) use self::trace::Trace;
+use super::scheduler::Flow;
 
 /// Keys and names are cut at this length.
 const TEXT_BYTES_MAX: usize = 512;
 /// Stands for the address of a client on a Unix socket or in this process.
 const LOCAL: &str = "local";
+/// The credential of a login.
+const LOGIN: &str = "password";
 
 /// What receives the traces of a member's calls.
 #[derive(Clone)]
@@ -33,28 +38,46 @@ pub(super) struct Observers {
 }
 
 /// A request extension that says where the request came from.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Origin {
     address: Option<SocketAddr>,
+    /// The printable name of the verified client certificate, whether or not it decides the permissions.
+    certificate: Option<Arc<str>>,
+    flow: Arc<Flow>,
     is_gateway: bool,
 }
 
 impl Origin {
-    pub(crate) fn new(address: Option<SocketAddr>) -> Origin {
-        Origin { address, is_gateway: false }
+    /// Returns the origin of a new connection.
+    pub(crate) fn new(address: Option<SocketAddr>, certificate: Option<&CertificateNames>) -> Origin {
+        let certificate = certificate.map(|names| printable(certificate_name(names)).into());
+        Origin { address, certificate, flow: Arc::default(), is_gateway: false }
+    }
+
+    pub(super) fn flow(&self) -> Arc<Flow> {
+        self.flow.clone()
     }
 
     pub(super) fn of(extensions: &http::Extensions) -> Origin {
-        extensions.get().copied().unwrap_or_default()
+        extensions.get().cloned().unwrap_or_default()
     }
 
     pub(super) fn through_gateway(self) -> Origin {
         Origin { is_gateway: true, ..self }
     }
 
-    fn remote(self) -> String {
+    fn remote(&self) -> String {
         self.address.map_or_else(|| LOCAL.to_owned(), |address| address.to_string())
     }
+}
+
+/// Returns the common name, or else the first DNS name or IP address.
+fn certificate_name(names: &CertificateNames) -> String {
+    let common_name = Some(names.common_name.clone()).filter(|name| !name.is_empty());
+    common_name
+        .or_else(|| names.dns_names.first().cloned())
+        .or_else(|| names.ip_addresses.first().map(ToString::to_string))
+        .unwrap_or_default()
 }
 
 /// The caller as the logs name it.
@@ -69,6 +92,11 @@ pub(super) struct Principal {
 impl Principal {
     pub(super) fn new(user: &str, credential: &'static str) -> Principal {
         Principal { user: cut(user.as_bytes()).into(), credential }
+    }
+
+    /// Returns whether the user only claims the name, by logging in.
+    fn is_login(&self) -> bool {
+        self.credential == LOGIN
     }
 
     fn printable_user(&self) -> Option<String> {

@@ -1,15 +1,15 @@
 //! What is known about one call. The meter and the dispatcher share it through a request extension.
 
 use std::any::Any;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kvorum_telemetry::metrics::CallContext;
 use serde_json::Value;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::describe::{Describe, KeyUse, Keys, Outcome};
-use super::{Observers, Origin, Principal, printable};
+use super::{LOGIN, Observers, Origin, Principal, printable};
 
 /// The keys of a call that `top` counts: both branches of a transaction with the default `--max-txn-ops`.
 pub(super) const KEYS_MAX: usize = 256;
@@ -22,6 +22,8 @@ pub(in crate::rpc) struct Trace {
     may_be_audited: bool,
     /// `top` was counting when the call began.
     is_sampled: bool,
+    /// The call has reached its handler.
+    is_authorized: AtomicBool,
     pub(super) request: OnceLock<Described>,
     pub(super) principal: OnceLock<Principal>,
     pub(super) outcome: OnceLock<Outcome>,
@@ -62,13 +64,38 @@ impl Trace {
         let arguments = if is_audited { request.arguments() } else { Value::Null };
         let _ = self.request.set(Described { keys, arguments, is_audited });
         if let Some(name) = request.login_name() {
-            self.identify(Principal::new(if is_user(name) { name } else { "" }, "password"));
+            self.identify(Principal::new(if is_user(name) { name } else { "" }, LOGIN));
         }
     }
 
     /// Only the first call has an effect.
     pub(in crate::rpc) fn identify(&self, principal: Principal) {
         let _ = self.principal.set(principal);
+    }
+
+    pub(in crate::rpc) fn mark_authorized(&self) {
+        self.is_authorized.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a call that ended with `code` may have changed something.
+    pub(super) fn may_have_effect(&self, code: Code) -> bool {
+        match code {
+            Code::Ok => true,
+            Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated => false,
+            _ => {
+                self.is_authorized.load(Ordering::Relaxed)
+                    && !self.principal.get().is_some_and(Principal::is_login)
+            }
+        }
+    }
+
+    /// Returns whether the caller has shown a verified certificate, a token or a service credential.
+    pub(super) fn is_identified(&self) -> bool {
+        self.origin.certificate.is_some()
+            || self
+                .principal
+                .get()
+                .is_some_and(|principal| !principal.user.is_empty() && !principal.is_login())
     }
 
     pub(in crate::rpc) fn conclude<A: Any>(&self, result: &Result<Response<A>, Status>) {

@@ -8,8 +8,10 @@
 //! ```
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_state::mvcc::{Entry, KeyValue, PlannedRange};
 use kvorum_state::watch::{PlannedEvent, Told};
@@ -28,10 +30,15 @@ const RANGE_RESPONSE_TAG: u32 = 1;
 /// `WatchResponse.events`
 const EVENTS_TAG: u32 = 11;
 
+/// Waits before a damaged value is read again, or fails if the call must end.
+pub(in crate::rpc) type Pause = Arc<dyn Fn() -> BoxFuture<'static, Result<(), Status>> + Send + Sync>;
+
 pub(in crate::rpc) struct LazyMessage {
     before: Vec<u8>,
     items: Items,
     after: Vec<u8>,
+    /// `None` if a damaged value fails the call.
+    pub(super) pause: Option<Pause>,
 }
 
 enum Items {
@@ -63,7 +70,7 @@ impl LazyMessage {
             encode_varint(length as u64, &mut before);
         }
         before.extend(head);
-        Ok(LazyMessage { before, items: Items::KeyValues(planned), after })
+        Ok(LazyMessage { before, items: Items::KeyValues(planned), after, pause: None })
     }
 
     /// Returns `head` with the events, in fragments of at least one event that stay below `bytes_max` if they can.
@@ -71,6 +78,7 @@ impl LazyMessage {
         head: pb::WatchResponse,
         mut events: Vec<PlannedEvent>,
         bytes_max: usize,
+        pause: &Pause,
     ) -> Result<Vec<Self>, Status> {
         let fragment = pb::WatchResponse { fragment: true, ..head.clone() };
         let mut messages = Vec::new();
@@ -83,7 +91,12 @@ impl LazyMessage {
                 start => events.split_off(start),
             };
             events.shrink_to_fit();
-            messages.push(LazyMessage { before, items: Items::Events(events), after: Vec::new() });
+            messages.push(LazyMessage {
+                before,
+                items: Items::Events(events),
+                after: Vec::new(),
+                pause: Some(pause.clone()),
+            });
         }
         messages.reverse();
         Ok(messages)

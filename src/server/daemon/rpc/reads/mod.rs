@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Response, Status};
 
 pub(super) use self::budget::{Budget, Reservation};
-pub(super) use self::lazy::{LazyMessage, event_len, kvs_len};
+pub(super) use self::lazy::{LazyMessage, Pause, event_len, kvs_len};
 pub(super) use self::transfer::{Frames, send_encoded};
 use super::encoding::offload_if_large;
 use super::{Limits, status};
@@ -101,13 +101,14 @@ impl Reads {
         if !self.responses.is_limited() {
             return Ok(Reservation::default());
         }
-        let bytes = match self.store.try_estimate_response(op) {
-            Some(bytes) => bytes,
-            None => {
-                let (store, op) = (self.store.clone(), op.clone());
-                Box::pin(run_blocking(&self.scans, move || Ok(store.estimate_response(&op)))).await?
-            }
-        };
+        let bytes =
+            match (!self.store.is_long_txn(op)).then(|| self.store.try_estimate_response(op)).flatten() {
+                Some(bytes) => bytes,
+                None => {
+                    let (store, op) = (self.store.clone(), op.clone());
+                    Box::pin(run_blocking(&self.scans, move || Ok(store.estimate_response(&op)))).await?
+                }
+            };
         self.responses.check(bytes, "use a smaller key range or a plain Range request")?;
         Ok(self.reserve(bytes).await)
     }
@@ -117,14 +118,16 @@ impl Reads {
     }
 
     /// Builds a list of the member's own state within the response budget. `bytes` estimates its memory. Such a list
-    /// is never refused, because it cannot be paged and the index limit bounds it.
+    /// is never refused, because it cannot be paged and the index limit bounds it. A long one is built on the blocking
+    /// pool.
     pub(super) async fn list<A: Message + Default + 'static>(
         &self,
         bytes: usize,
-        build: impl FnOnce() -> Result<A, Status>,
+        build: impl FnOnce() -> Result<A, Status> + Send + 'static,
     ) -> Result<Response<A>, Status> {
         let reservation = self.reserve(bytes).await;
-        offload_if_large(build()?, Some(reservation))
+        let respond = move || offload_if_large(build()?, Some(reservation));
+        if bytes <= SMALL_BYTES { respond() } else { run_blocking(&self.scans, respond).await }
     }
 
     /// Runs a read of the whole store.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use kvorum_state::mvcc::Entry;
+use kvorum_state::mvcc::{self, Entry};
 use tonic::Status;
 
 use super::budget::{Evictable, Reservation};
@@ -71,8 +71,19 @@ impl Transfer {
     }
 
     async fn load_frame(&mut self, piece: &Piece) -> Result<Bytes, Status> {
-        let reservation = self.reads.pieces.reserve(piece.bytes).await;
-        let data = self.load(piece.clone()).await?;
+        let (data, reservation) = loop {
+            let reservation = self.reads.pieces.reserve(piece.bytes).await;
+            let error = match self.load(piece.clone()).await? {
+                Ok(data) => break (data, reservation),
+                Err(error) => error,
+            };
+            drop(reservation);
+            let pause = self.messages.get().ok_or_else(evicted)?[self.message].pause.clone();
+            match pause {
+                Some(pause) if error == mvcc::Error::Storage => pause().await?,
+                _ => return Err(status::of_store(mvcc::Error::Storage)),
+            }
+        };
         if reservation.is_empty() {
             return Ok(data);
         }
@@ -81,17 +92,17 @@ impl Transfer {
         Ok(frame)
     }
 
-    async fn load(&self, piece: Piece) -> Result<Bytes, Status> {
+    /// The inner error is that of `Store::reload`.
+    async fn load(&self, piece: Piece) -> Result<Result<Bytes, mvcc::Error>, Status> {
         let (messages, index) = (self.messages.get().ok_or_else(evicted)?, self.message);
         if piece.bytes <= INLINE_BYTES_MAX
             && let Ok(data) = messages[index].encode(&piece, |entries| Entry::load_cached(entries).ok_or(()))
         {
-            return Ok(data);
+            return Ok(Ok(data));
         }
-        run_blocking(&self.reads.disk_reads, move || {
-            messages[index].encode(&piece, Entry::load).map_err(status::of_store)
-        })
-        .await
+        let store = self.reads.store.clone();
+        let read = move |entries: &[Entry]| Entry::load(entries).or_else(|_| store.reload(entries));
+        run_blocking(&self.reads.disk_reads, move || Ok(messages[index].encode(&piece, read))).await
     }
 }
 
