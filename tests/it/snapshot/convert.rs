@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvorum::client::Role;
+use kvorum::client::{HttpClient, Role};
+use kvorum::flags::HostUrl;
 use kvorum::proto::etcdserverpb as pb;
 
 use super::etcd_dir::{stop_etcd, wait_for_signal_handler};
@@ -158,6 +159,39 @@ fn a_cluster_under_load_keeps_every_write_and_cannot_return_to_its_original_file
 }
 
 #[test]
+fn only_a_member_can_download_the_database() {
+    test(async |bench| {
+        let mut cluster = etcd_cluster(bench, "etcd").await;
+        stop_etcd(&mut cluster.members[0]).await;
+        cluster.leadership().await;
+        etcdctl(&cluster.members[1], "put k secret").await;
+        stop_all_etcd(&mut cluster).await;
+        launch_kvorum(bench, &mut cluster.members[1..]);
+        wait_for_reason(&cluster.members[1], "needs every member").await;
+
+        let url = HostUrl::parse(&cluster.members[1].peer_url).unwrap();
+        let client = HttpClient::new(Default::default(), Default::default(), None);
+        let get = async |path: &str, ticket: Option<&str>| {
+            let mut request = http::Request::get(format!("/kvorum/convert/{path}"));
+            if let Some(ticket) = ticket {
+                request = request.header("kvorum-conversion-ticket", ticket);
+            }
+            client.send(&url, request.body(bytes::Bytes::new()).unwrap(), PATIENCE).await.unwrap()
+        };
+        let status: serde_json::Value = serde_json::from_slice(get("status", None).await.body()).unwrap();
+        let fingerprint = status["status"]["pending"]["report"]["database"]["fingerprint"].as_u64().unwrap();
+        for ticket in [None, Some(""), Some(status["ticketDigest"].as_str().unwrap())] {
+            assert_eq!(get(&format!("database/{fingerprint}/0"), ticket).await.status(), 403, "{ticket:?}");
+        }
+
+        // The first member lacks the key, so it has to download the database.
+        launch_kvorum(bench, &mut cluster.members[..1]);
+        cluster.start().await;
+        assert_value(&cluster, "k", "secret").await;
+    });
+}
+
+#[test]
 #[ignore = "long"]
 fn every_version_converts_in_every_order() {
     test(async |bench| {
@@ -243,7 +277,7 @@ fn peer_tls_auth_and_leases_carry_over_to_a_member_that_was_far_behind() {
                 {
                     member.flags[flag] = member.flags[flag].replace(peer, &peer.replace("http:", "https:"));
                 }
-                let url = kvorum::flags::HostUrl::parse(&member.peer_url).unwrap();
+                let url = HostUrl::parse(&member.peer_url).unwrap();
                 let papers = ca.issue(&member.name, &[url.host(), "127.0.0.1"]);
                 member.flags.extend([
                     format!("--peer-cert-file={}", papers.certificate.display()),
