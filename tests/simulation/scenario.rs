@@ -53,7 +53,12 @@ pub(crate) fn prepare(seed: u64) -> (Config, StdRng) {
         Scenario::Basic => config,
         Scenario::Mixed => config.with_self_repair(&mut plan),
         Scenario::SingleFault => {
-            Config { initial_level: FeatureLevel::LATEST, ..config.with_self_repair(&mut plan) }
+            // Damage needs a checkpoint soon after the start.
+            Config {
+                initial_level: FeatureLevel::LATEST,
+                snapshot_count: config.snapshot_count.min(20),
+                ..config.with_self_repair(&mut plan)
+            }
         }
     };
     log(format_args!("seed {seed}: {scenario:?}, {config:?}"));
