@@ -3,6 +3,7 @@
 use kvorum::feature::FeatureLevel;
 use serde_json::{Value, json};
 
+use crate::common::address::Address;
 use crate::common::bench::{Turn, our_story};
 use crate::common::cluster::{Cluster, Plan};
 use crate::common::member::PATIENCE;
@@ -84,6 +85,24 @@ fn status_follows_a_cluster_into_an_outage() {
             }
             cluster.members.iter_mut().for_each(|member| member.wipe());
         }
+    });
+}
+
+#[test]
+fn status_does_not_count_a_voter_that_has_no_data() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let flags = vec!["--strict-reconfig-check=false".to_owned()];
+        let mut cluster = Cluster::form(bench, Plan { members: 2, flags, ..Plan::default() }).await;
+        let (endpoint, address) = (&cluster.members[0].client_url.clone(), Address::claim());
+        Tool::kvorumctl()
+            .output(&format!("member add new --peer-urls=http://{}:2380", address.ip()), endpoint)
+            .await;
+        let (_, screen) = status(endpoint, "", 0, is("Degraded")).await;
+        assert_contains(&screen, &["2/3 members ready", "no vote yet"]);
+
+        cluster.members[1].kill();
+        let (_, screen) = status(endpoint, "", 1, |summary| summary["leader"].is_null()).await;
+        assert_contains(&screen, &["has no vote yet", &format!("Start 1 of: {}.", cluster.members[1].name)]);
     });
 }
 
