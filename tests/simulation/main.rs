@@ -18,6 +18,7 @@ mod disk;
 mod faults;
 mod history;
 mod leases;
+mod lifecycle;
 mod member;
 mod network;
 mod scenario;
@@ -43,12 +44,12 @@ const TAIL_LINES: usize = 150;
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--child", seed] => number(seed).map(scenario::run),
+        ["--child", seed] => number(seed).map(|seed| {
+            if seed < lifecycle::FIRST_SEED { scenario::run(seed) } else { lifecycle::run(seed) }
+        }),
         ["--seed", seed] => number(seed).and_then(replay),
         ["--search", "0", ..] => Err("a search of 0 seconds checks nothing: give at least 1".to_owned()),
-        ["--search", seconds] => {
-            number(seconds).and_then(|seconds| search(seconds, rand::random::<u32>().into()))
-        }
+        ["--search", seconds] => number(seconds).and_then(search_all),
         ["--search", seconds, first] => number(seconds).and_then(|seconds| search(seconds, number(first)?)),
         ref args if is_mistyped(args) => {
             Err(format!("cannot use the arguments {args:?}: give none, `--seed N` or `--search SECONDS [N]`"))
@@ -181,6 +182,13 @@ fn replay(seed: u64) -> Result<(), String> {
     run.verdict()
 }
 
+/// Gives a quarter of the time to the lifecycle scenario.
+fn search_all(seconds: u64) -> Result<(), String> {
+    let first = u64::from(rand::random::<u32>());
+    search(seconds - seconds / 4, first)?;
+    search((seconds / 4).max(1), lifecycle::FIRST_SEED + first)
+}
+
 fn search(seconds: u64, first: u64) -> Result<(), String> {
     println!("searching from seed {first} for {seconds} s");
     let (mut totals, mut result) = (Totals::new(), Ok(()));
@@ -196,18 +204,24 @@ fn search(seconds: u64, first: u64) -> Result<(), String> {
 /// Checks that the fixed seeds pass, reach every required event, and that a seed repeats its trace.
 fn run_fixed_seeds() -> Result<(), String> {
     let mut totals = Totals::new();
-    for (position, seed) in seeds::REGRESSIONS.iter().chain(seeds::COVERAGE).enumerate() {
-        let run = Run::new(*seed)?;
+    let raft = seeds::REGRESSIONS.iter().chain(seeds::COVERAGE).copied();
+    let lifecycle = lifecycle::SEEDS.iter().map(|offset| lifecycle::FIRST_SEED + offset);
+    for (position, seed) in raft.enumerate().chain(lifecycle.enumerate()) {
+        let run = Run::new(seed)?;
         run.check()?;
         totals.add(&run.report);
         if position == 0 {
-            let again = Run::new(*seed)?;
+            let again = Run::new(seed)?;
             totals.simulated += again.report.simulated;
             check_same_trace(&run, &again)?;
         }
     }
     totals.print();
-    let required = seeds::REQUIRED.iter().map(ToString::to_string).chain(Fault::all().map(Fault::event_name));
+    let required = seeds::REQUIRED
+        .iter()
+        .chain(lifecycle::REQUIRED)
+        .map(ToString::to_string)
+        .chain(Fault::all().map(Fault::event_name));
     let missing: Vec<_> = required.filter(|name| !totals.counts.contains_key(name)).collect();
     if !missing.is_empty() {
         return Err(format!(

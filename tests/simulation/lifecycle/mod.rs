@@ -1,0 +1,64 @@
+//! The lifecycle scenario: the real bootstrap crate and real Raft, from empty disks to a disaster and back.
+//!
+//! The seed chooses one of [`CASES`]. A case drives a [`Site`] of machines, each of which runs `process` on a
+//! `volume`. `ledger` checks what the members do. The invariants are in `src/server/bootstrap/lib.rs`.
+
+mod directories;
+mod disaster;
+mod first_start;
+mod ledger;
+mod process;
+mod site;
+mod volume;
+
+use self::site::Site;
+use crate::scenario;
+use crate::trace::{self, log};
+
+/// This seed and all above it run this scenario.
+pub(crate) const FIRST_SEED: u64 = 10_000_000_000;
+
+/// The seeds that `make test` runs, as offsets from [`FIRST_SEED`]. The first runs twice.
+pub(crate) const SEEDS: &[u64] = &[15, 10, 11, 12, 3, 4, 6, 7, 8];
+
+/// Each of these must be counted in at least one of the seeds.
+pub(crate) const REQUIRED: &[&str] = &[
+    "copy became an independent cluster",
+    "directory replaced before the cluster existed",
+    "lossless plan checked",
+    "lossy plan checked",
+    "power cut in a first start",
+    "power cut in a join",
+    "power cut in a recovery",
+    "power cut in a restore",
+    "rolled-back member caught up",
+    "second restore of a member refused",
+    "wiped member refused",
+];
+
+type Case = fn(&mut Site);
+
+/// The last digit of a seed is an index into this list.
+const CASES: [(&str, Case); 10] = [
+    ("first start", first_start::cut_each_write_of_a_first_start),
+    ("join", first_start::cut_each_write_of_a_join),
+    ("faults in a first start", first_start::wipe_and_cut_at_random),
+    ("wipe", directories::wipe),
+    ("rollback", directories::roll_back),
+    ("copy", directories::copy),
+    ("restore", disaster::restore),
+    ("recovery of half of the voters", disaster::recover_half),
+    ("recovery of any minority", disaster::recover_minority),
+    ("wipe in a join", directories::wipe_a_joining_member),
+];
+
+/// Runs a seed and exits the process.
+pub(crate) fn run(seed: u64) {
+    let (config, plan) = scenario::prepare(seed);
+    let (name, case) = CASES[(seed % 10) as usize];
+    log(format_args!("lifecycle: {name}"));
+    // The tens digit decides, so that `make test` can choose the quicker runs.
+    let mut site = Site::new(config, plan, if (seed / 10).is_multiple_of(2) { 1 } else { 8 });
+    case(&mut site);
+    trace::finish(None)
+}
