@@ -435,6 +435,8 @@ impl CapacityCheck {
     fn is_filled(&self, volume: Volume, is_short: bool, has_margin: bool, now: Instant) -> bool {
         let mut known = self.neighbours.lock();
         known.have_filled_volume &= !has_margin;
+        // Writes fail in spite of free space, so a shared limit is exhausted: inodes, a user's quota or a thin pool.
+        known.have_filled_volume |= is_short && volume.slack() >= volume.margin();
         let is_new = !std::mem::replace(&mut known.was_short, is_short) && is_short;
         let interval = if is_short && !known.have_filled_volume { REUSE_TIME } else { SAMPLE_INTERVAL };
         if !is_new && known.sampled_at.is_some_and(|at| now.saturating_duration_since(at) < interval) {
