@@ -10174,6 +10174,12 @@ spec:
                       maxLength: 253
                       nullable: true
                       type: string
+                    damage:
+                      description: Damage that the member has found in its files and
+                        is repairing from its peers. Absent if there is none.
+                      maxLength: 1024
+                      nullable: true
+                      type: string
                     health:
                       description: '`Healthy`: serving and in contact with a quorum.
                         `Unhealthy`: reports that it cannot serve, or is known to
@@ -10186,6 +10192,11 @@ spec:
                     id:
                       description: Member ID in hexadecimal, once assigned.
                       maxLength: 16
+                      nullable: true
+                      type: string
+                    lastRepaired:
+                      description: Damage that the last of those repairs removed.
+                      maxLength: 1024
                       nullable: true
                       type: string
                     leader:
@@ -10202,6 +10213,12 @@ spec:
                       maxLength: 253
                       nullable: true
                       type: string
+                    repairs:
+                      description: Number of repairs since the member's last start.
+                        Absent if there was none.
+                      format: int64
+                      nullable: true
+                      type: integer
                     role:
                       description: Raft role. `Unlisted` means the member has not
                         been added yet or was removed.
@@ -10220,6 +10237,11 @@ spec:
                       - Stopping
                       - Stopped
                       type: string
+                    steppedAside:
+                      description: True while another program has filled the member's
+                        volume. The member returns by itself when there is free space.
+                        Absent otherwise.
+                      type: boolean
                     unhealthySince:
                       description: When the member stopped serving. Absent while it
                         is healthy or the cluster is hibernated.
@@ -10238,6 +10260,11 @@ spec:
                       maxLength: 64
                       nullable: true
                       type: string
+                    votePending:
+                      description: True if the member was added as a voter but has
+                        not received its data. It raises the quorum size, but may
+                        be unable to vote. Absent otherwise.
+                      type: boolean
                   required:
                   - health
                   - name
