@@ -90,3 +90,21 @@ fn strict_mode_admits_another_address_only_after_a_member_update() {
         moved.ready().await;
     });
 }
+
+#[test]
+fn after_a_member_update_the_process_at_the_old_address_is_the_copy() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut cluster, mut moved) = cluster_and_copy(bench, &[]).await;
+        cluster.start().await;
+        let (id, client) = (cluster.members[0].id().await, cluster.members[1].client());
+        answer(async || client.update_member(id, std::slice::from_ref(&moved.peer_url), None).await)
+            .await
+            .unwrap();
+        for member in &cluster.members {
+            range(member.client(), &range_request("applied")).await;
+        }
+        moved.start();
+        moved.ready().await;
+        assert_is_marked(&cluster.members[0]).await;
+    });
+}

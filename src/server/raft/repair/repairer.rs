@@ -160,7 +160,10 @@ impl Repairer {
             }
         }
         let Some((revision, _)) = lacking.newest else { return self.save_checkpoint().await.map(drop) };
-        let is_alone = self.peers.states().is_empty() && self.dialer.state.members().iter().count() == 1;
+        // A learner that is joining has no values yet.
+        let members = self.dialer.state.members();
+        let is_alone =
+            members.iter().all(|member| member.id == self.dialer.identity.me || !member.has_started());
         let needs_restart = match is_alone {
             true => self.is_apply_waiting() || revision > self.engine.saved_revision(),
             false => self.is_apply_waiting() && lacking.is_gone,

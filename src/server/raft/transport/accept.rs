@@ -70,6 +70,9 @@ impl Acceptor {
         if welcome == Welcome::Accepted && !lineage.admit(&self.host, hello.directories.clone()).await? {
             welcome = Welcome::OtherRestore;
         }
+        if welcome == Welcome::Accepted && is_probe && is_away {
+            welcome = Welcome::Unregistered;
+        }
         if welcome == Welcome::OtherEpoch {
             self.metrics.own.other_epoch.inc();
             self.log_other_epoch(&hello);

@@ -69,6 +69,14 @@ pub(crate) struct Dialer {
     pub own_address_checked: CancellationToken,
 }
 
+/// The response to a probe.
+pub(super) struct Probed {
+    pub url: HostUrl,
+    pub process_id: Option<u64>,
+    /// The dialer is at its registered address, by the newer of the two member lists.
+    pub lists_dialer: bool,
+}
+
 /// A connection whose handshake has got a response.
 type Greeted = (Greeting, FrameReader, FrameWriter);
 
@@ -85,12 +93,15 @@ impl Dialer {
         self.state.members().get(peer.id).unwrap_or(&peer.added_as).peer_urls.clone()
     }
 
-    /// Returns one of `urls` at which a process runs as `member`, and its ID if it has one.
-    pub(super) async fn probe(&self, member: MemberId, urls: &[String]) -> Option<(HostUrl, Option<u64>)> {
+    /// Returns the first response from a process that runs as `member` at one of `urls`.
+    pub(super) async fn probe(&self, member: MemberId, urls: &[String]) -> Option<Probed> {
         let probe = |url: HostUrl| async move {
             // Kvorum 0.3 knows no probes, but a forward link that is closed at once has no effect on it.
             let (greeting, ..) = self.greet_url(&url, self.hello(member, Link::Forward, true)).await.ok()?;
-            (greeting.welcome == Welcome::Accepted).then_some((url, greeting.process_id))
+            let Greeting { welcome, process_id, .. } = greeting;
+            let lists_dialer = welcome == Welcome::Accepted && process_id.is_some();
+            let is_member = matches!(welcome, Welcome::Accepted | Welcome::Unregistered);
+            is_member.then_some(Probed { url, process_id, lists_dialer })
         };
         let probes: FuturesUnordered<_> =
             urls.iter().flat_map(|url| HostUrl::parse(url)).map(probe).collect();

@@ -12,10 +12,12 @@
 
 use std::sync::Arc;
 
+use futures::future::join_all;
+use kvorum_core::membership::Members;
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::address;
-use super::dial::Dialer;
+use super::dial::{Dialer, Probed};
 use super::peer::Peer;
 
 /// The pauses between the probes of a process that advertises its registered address, in election timeouts.
@@ -48,9 +50,15 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
             } => never,
         };
         match found {
-            Some((_, id)) if id == Some(identity.process_id) => (confirmed, failures) = (urls.clone(), 0),
-            Some((url, _)) => return dialer.exit.set_copied(&format!("the member is running at {url}")),
-            None => {
+            Some(found) if found.process_id == Some(identity.process_id) => {
+                (confirmed, failures) = (urls.clone(), 0)
+            }
+            Some(twin)
+                if !is_away || !(twin.lists_dialer || is_listed_by_others(&dialer, &members).await) =>
+            {
+                return dialer.exit.set_copied(&format!("the member is running at {}", twin.url));
+            }
+            _ => {
                 dialer.own_address_checked.cancel();
                 let pause = PAUSES[failures.min(PAUSES.len() - 1)] * timing.election;
                 sleep(if is_away { timing.ping_interval() } else { pause }).await;
@@ -60,10 +68,22 @@ pub(crate) async fn watch_own_address(dialer: Arc<Dialer>) {
     }
 }
 
+/// Returns whether another member has a newer list, with this process's address. A directory that was moved before
+/// `member update` does not know of the update, and the process at its old address is then the copy.
+async fn is_listed_by_others(dialer: &Dialer, members: &Members) -> bool {
+    let others = members.iter().filter(|member| member.id != dialer.identity.me);
+    let mut probes = Vec::new();
+    for member in others {
+        probes.push(timeout(dialer.timing.election, dialer.probe(member.id, &member.peer_urls)));
+    }
+    join_all(probes).await.into_iter().flatten().flatten().any(|other| other.lists_dialer)
+}
+
 /// Probes the registered address of `peer` once. Returns whether the process `id` is there, if any responds.
 pub(super) async fn check_peer(dialer: &Dialer, peer: &Peer, id: Option<u64>) -> Option<bool> {
     let urls = dialer.registered_urls(peer);
-    let (url, found) = timeout(dialer.timing.dial_timeout(), dialer.probe(peer.id, &urls)).await.ok()??;
+    let Probed { url, process_id: found, .. } =
+        timeout(dialer.timing.dial_timeout(), dialer.probe(peer.id, &urls)).await.ok()??;
     if found != id && peer.record_copy(id) {
         tracing::warn!(peer = %peer.id, %url, "refusing a copy of a member that is running at its registered address");
     }
