@@ -220,7 +220,8 @@ fn a_leader_whose_volume_another_program_fills_steps_aside_and_returns() {
         let full = &cluster.members[0];
         assert!(full.log_text().contains("write-ahead log is waiting for free space"));
         assert!(!full.client().ready().await.unwrap().healthy);
-        assert!(put(full.client(), 0, 1).await.unwrap_err().to_string().contains("stepped aside"));
+        let refused = full.client().put(&put_request(0, 1)).await.unwrap_err();
+        assert!(refused.to_string().contains("stepped aside"), "{refused}");
 
         fs::remove_file(volume.path.join("foreign")).unwrap();
         wait_for_stepped_aside(full, false).await;

@@ -18,6 +18,9 @@ use crate::common::wait::{holds, until};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
+/// The level from which a cluster has a history ID.
+const HISTORY_LEVEL: FeatureLevel = FeatureLevel(2);
+
 impl Old {
     fn server(self) -> Server {
         Server { path: self.program("kvorum"), is_ours: true }
@@ -61,7 +64,7 @@ pub(crate) fn a_rolling_update_loses_no_write_and_ends_rollback(old: Old) {
             until("the migration", PATIENCE, async || holds(has_segments(member), &member.name)).await;
         }
         let history = cluster.members[0].history().await;
-        assert!(history.since_revision > 1, "{history:?}");
+        assert_eq!(history.since_revision > 1, old.level < HISTORY_LEVEL, "{history:?}");
         cluster.members.iter_mut().for_each(Member::kill);
         cluster.start().await;
 
@@ -108,7 +111,8 @@ pub(crate) fn a_complete_update_with_a_deferred_level_can_be_rolled_back(old: Ol
         update(&mut cluster, &load, &[0, 1, 2], server()).await;
         for member in &cluster.members {
             let state = member.state().await.unwrap();
-            assert_eq!((state.feature_level, state.history), (Some(old.level), None));
+            assert_eq!(state.feature_level, Some(old.level));
+            assert_eq!(state.history.is_some(), old.level >= HISTORY_LEVEL);
             assert_eq!(has_segments(member), !old.level.is_base());
         }
         update(&mut cluster, &load, &[0, 1, 2], old.server()).await;
