@@ -12,10 +12,10 @@ use kvorum_proto::mvccpb::KeyValue;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::Result;
 use crate::feed::ZERO;
-use crate::layout::hex;
+use crate::layout::{Manifest, hex, parse_hex};
 use crate::member::{Member, cluster_error};
+use crate::{Identities, Keys, Result};
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -67,6 +67,27 @@ impl PendingDigest {
     pub(crate) async fn finish(self, revision: i64) -> Option<KeyDigest> {
         self.task.filter(|_| self.revision == revision)?.await.ok()?.ok()?
     }
+}
+
+/// Records a digest in a manifest, and encrypts it if `keys` have recipients.
+pub(crate) fn record(manifest: &mut Manifest, digest: KeyDigest, keys: &Keys) {
+    let Some(encryptor) = keys.encryptor() else {
+        manifest.key_digest = Some(digest);
+        return;
+    };
+    let plaintext = serde_json::to_vec(&digest).expect("the digest is a struct");
+    manifest.encrypted_key_digest = Some(hex(&encryptor.recipients.encrypt(&plaintext)));
+}
+
+/// Returns the digest in a manifest, if it has one.
+pub(crate) fn recorded(manifest: &Manifest, identities: &Identities) -> Result<Option<KeyDigest>> {
+    let Some(text) = &manifest.encrypted_key_digest else { return Ok(manifest.key_digest.clone()) };
+    let path = Manifest::path(&manifest.info.name);
+    let plaintext = identities.decrypt_all(&path, &parse_hex(text).unwrap_or_default())?;
+    let digest = plaintext.ok().and_then(|plaintext| serde_json::from_slice(&plaintext).ok());
+    digest.map(Some).ok_or_else(|| {
+        Reason::BackupCorrupt.error(format!("{path} is not valid: its encryptedKeyDigest is damaged"))
+    })
 }
 
 /// Manifests store the result, so this encoding must not change. docs/reference/backup-format.md describes it.

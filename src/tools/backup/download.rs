@@ -1,18 +1,23 @@
-//! Decompresses snapshots and checks their SHA-256 while they are streamed.
+//! Decrypts and decompresses snapshots, and checks their SHA-256 while they are streamed.
 
-use std::io::{self, BufRead, Read, Write};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
+use flate2::Crc;
 use futures::{Stream, TryStreamExt};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
 use crate::layout::{Manifest, hex};
 use crate::pipe::{CHUNK_BYTES, pipe};
 use crate::store::Object;
-use crate::{Progress, Result, Store};
+use crate::{Identities, Progress, Result, Store};
 
-/// Writes a backup's snapshot to `output`, and checks it against the manifest.
+/// The first byte of an age file.
+const AGE_START: u8 = b'a';
+
+/// Writes a backup's plain snapshot to `output`, and checks it against the manifest.
 pub(crate) async fn read_backup<W: Write + Send + 'static>(
     store: &Store,
     manifest: &Manifest,
@@ -20,13 +25,18 @@ pub(crate) async fn read_backup<W: Write + Send + 'static>(
     progress: &Progress,
 ) -> Result<W> {
     let (output, _, sha256) = read_snapshot(store, manifest, output, "Downloading", progress).await?;
+    check_sha256(manifest, &sha256).map(|()| output)
+}
+
+pub(crate) fn check_sha256(manifest: &Manifest, sha256: &str) -> Result<()> {
     if sha256 != manifest.info.sha256 {
         return Err(damaged(&manifest.snapshot_path(), "its SHA-256 differs from the manifest"));
     }
-    Ok(output)
+    Ok(())
 }
 
-/// Checks a snapshot against its own checksum. Returns `output`, the uncompressed size and the checksum.
+/// Checks a snapshot against its own checksum. Returns `output`, the uncompressed size, and the manifest's
+/// `sha256`: that checksum, or the hash of the ciphertext.
 pub(crate) async fn read_snapshot<W: Write + Send + 'static>(
     store: &Store,
     manifest: &Manifest,
@@ -34,40 +44,86 @@ pub(crate) async fn read_snapshot<W: Write + Send + 'static>(
     stage: &'static str,
     progress: &Progress,
 ) -> Result<(W, u64, String)> {
-    let path = manifest.snapshot_path();
-    let (Object { size, .. }, input) = store.stream(&path).await?;
-    if size != manifest.info.size_bytes {
-        return Err(damaged(&path, format!("it has {size} bytes instead of {}", manifest.info.size_bytes)));
-    }
-    let output = ChecksumWriter { output, digest: Context::new(&SHA256), tail: Vec::new(), size: 0 };
-    let output = unpack(&path, input, output, |done| progress(stage, done, size)).await?;
-    if output.digest.finish().as_ref() != output.tail {
-        return Err(damaged(&path, "its SHA-256 does not match its contents"));
-    }
-    Ok((output.output, output.size, hex(&output.tail)))
+    let (path, identities) = (manifest.snapshot_path(), &store.keys.identities);
+    identities.check(manifest)?;
+    let mut ciphertext = manifest.is_encrypted().then(|| Context::new(&SHA256));
+    let input = open(store, manifest, &path).await?.inspect_ok(|chunk| {
+        ciphertext.iter_mut().for_each(|digest| digest.update(chunk));
+    });
+    let report = |done| progress(stage, done, manifest.info.size_bytes);
+    let output = match unpack(&path, input, identities, ChecksumWriter::new(output), report).await {
+        // The manifest has shown that a key is right.
+        Err(error) if error.reason == Reason::InvalidArgument => {
+            return Err(damaged(&path, "its age header does not match the manifest's recipients"));
+        }
+        output => output?,
+    };
+    let (output, size, checksum) = output.finish(&path)?;
+    Ok((output, size, ciphertext.map_or(checksum, |digest| hex(digest.finish().as_ref()))))
 }
 
-/// Copies plain, zstd or gzip data to `output`, uncompressed.
+/// Returns the SHA-256 and the CRC-32 of an encrypted snapshot as it is stored.
+pub(crate) async fn hash_ciphertext(
+    store: &Store,
+    manifest: &Manifest,
+    progress: &Progress,
+) -> Result<(String, u32)> {
+    let (path, size, progress) = (manifest.snapshot_path(), manifest.info.size_bytes, progress.clone());
+    pipe(open(store, manifest, &path).await?, move |mut input| {
+        let (mut digest, mut crc, mut done) = (Context::new(&SHA256), Crc::new(), 0);
+        while let Some(chunk) = input.next_chunk() {
+            digest.update(&chunk);
+            crc.update(&chunk);
+            done += chunk.len() as u64;
+            progress("Verifying", done, size);
+        }
+        Ok((hex(digest.finish().as_ref()), crc.sum()))
+    })
+    .await
+}
+
+/// Checks a plain snapshot against its own checksum, and returns its size. It blocks.
+pub(crate) fn check_file(name: &str, mut file: &File) -> Result<u64> {
+    let mut checksum = ChecksumWriter::new(io::sink());
+    let read = file
+        .rewind()
+        .and_then(|()| io::copy(&mut BufReader::with_capacity(CHUNK_BYTES, file), &mut checksum));
+    read.map_err(|error| Reason::LocalIoError.error(format!("cannot read the copy of {name}: {error}")))?;
+    checksum.finish(name).map(|(_, size, _)| size)
+}
+
+async fn open(store: &Store, manifest: &Manifest, path: &str) -> Result<impl Stream<Item = Result<Bytes>>> {
+    let (Object { size, .. }, input) = store.stream(path).await?;
+    if size != manifest.info.size_bytes {
+        return Err(damaged(path, format!("it has {size} bytes instead of {}", manifest.info.size_bytes)));
+    }
+    Ok(input)
+}
+
+/// Copies plain, zstd or gzip data to `output`, uncompressed. The data may be inside an age file.
 pub(crate) async fn unpack<W: Write + Send + 'static>(
     name: &str,
     input: impl Stream<Item = Result<Bytes>>,
+    identities: &Identities,
     mut output: W,
     progress: impl Fn(u64),
 ) -> Result<W> {
-    let (name, mut done) = (name.to_owned(), 0);
+    let (name, identities, mut done) = (name.to_owned(), identities.clone(), 0);
     let input = input.inspect_ok(|chunk| {
         done += chunk.len() as u64;
         progress(done);
     });
-    pipe(input, move |input| {
-        let mut input = decoder(input).map_err(|error| damaged(&name, error))?;
+    pipe(input, move |mut input| {
+        let input = if input.fill_buf().is_ok_and(|start| start.first() == Some(&AGE_START)) {
+            let plaintext = identities.decrypt(&name, input)?;
+            plaintext.and_then(|plaintext| decoder(BufReader::with_capacity(CHUNK_BYTES, plaintext)))
+        } else {
+            decoder(input)
+        };
+        let mut input = input.map_err(|error| damaged(&name, error))?;
         let mut buffer = vec![0; CHUNK_BYTES];
         while let count @ 1.. = input.read(&mut buffer).map_err(|error| damaged(&name, error))? {
-            output.write_all(&buffer[..count]).map_err(|error| {
-                Reason::LocalIoError.error(format!(
-                    "cannot write the uncompressed copy of {name}: {error}; it needs that much free space"
-                ))
-            })?;
+            output.write_all(&buffer[..count]).map_err(|error| copy_failed(&name, &error))?;
         }
         Ok(output)
     })
@@ -84,7 +140,13 @@ fn decoder(mut input: impl BufRead + 'static) -> io::Result<Box<dyn Read>> {
     })
 }
 
-fn damaged(name: &str, problem: impl std::fmt::Display) -> TransferError {
+pub(crate) fn copy_failed(name: &str, error: &io::Error) -> TransferError {
+    Reason::LocalIoError.error(format!(
+        "cannot write the uncompressed copy of {name}: {error}; it needs that much free space"
+    ))
+}
+
+pub(crate) fn damaged(name: &str, problem: impl std::fmt::Display) -> TransferError {
     Reason::BackupCorrupt.error(format!("snapshot {name} is damaged: {problem}; use another backup"))
 }
 
@@ -94,6 +156,20 @@ struct ChecksumWriter<W> {
     digest: Context,
     tail: Vec<u8>,
     size: u64,
+}
+
+impl<W> ChecksumWriter<W> {
+    fn new(output: W) -> Self {
+        Self { output, digest: Context::new(&SHA256), tail: Vec::new(), size: 0 }
+    }
+
+    /// Returns the output, the size and the checksum.
+    fn finish(self, name: &str) -> Result<(W, u64, String)> {
+        if self.digest.finish().as_ref() != self.tail {
+            return Err(damaged(name, "its SHA-256 does not match its contents"));
+        }
+        Ok((self.output, self.size, hex(&self.tail)))
+    }
 }
 
 impl<W: Write> Write for ChecksumWriter<W> {
@@ -117,7 +193,23 @@ mod tests {
 
     async fn unpack_bytewise(bytes: &[u8], end: Option<TransferError>) -> Result<Vec<u8>, Reason> {
         let chunks = bytes.iter().map(|byte| Ok(Bytes::from(vec![*byte]))).chain(end.map(Err));
-        unpack("a", futures::stream::iter(chunks), Vec::new(), |_| ()).await.map_err(|error| error.reason)
+        unpack("a", futures::stream::iter(chunks), &Identities::default(), Vec::new(), |_| ())
+            .await
+            .map_err(|error| error.reason)
+    }
+
+    #[tokio::test]
+    async fn a_truncated_age_file_is_damaged() {
+        let keys = crate::encryption::tests::keys();
+        let file =
+            keys.encryptor().unwrap().recipients.encrypt(&zstd::encode_all(&b"\0a snapshot"[..], 1).unwrap());
+        for length in (1..=file.len()).rev().step_by(8) {
+            let input = futures::stream::iter([Ok(Bytes::copy_from_slice(&file[..length]))]);
+            let result = unpack("a", input, &keys.identities, Vec::new(), |_| ()).await;
+            let expected =
+                if length == file.len() { Ok(b"\0a snapshot".to_vec()) } else { Err(Reason::BackupCorrupt) };
+            assert_eq!(result.map_err(|error| error.reason), expected);
+        }
     }
 
     #[tokio::test]

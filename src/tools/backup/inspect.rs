@@ -7,9 +7,13 @@ use jiff::Timestamp;
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, Gap, HistorySummary, Window};
 use serde::Serialize;
 
+use crate::archive::segment;
 use crate::catalog::Catalog;
+use crate::encryption::drills;
 use crate::history::{Histories, History, audit};
+use crate::restore::plan::Plan;
 use crate::restore::{Planned, Preview, plan, preview};
+use crate::snapshot_file::SnapshotFile;
 use crate::{Progress, Result, Selection, Store, download};
 
 #[derive(Debug, Serialize)]
@@ -19,7 +23,7 @@ pub struct Listing {
     pub windows: Vec<ListedWindow>,
     /// Oldest first.
     pub histories: Vec<ListedHistory>,
-    /// The objects that cannot be used, and the backups from a wrong clock.
+    /// The objects that cannot be used, the backups from a wrong clock, and keys that no drill has used.
     pub warnings: Vec<String>,
 }
 
@@ -29,6 +33,9 @@ pub struct ListedBackup {
     pub info: BackupInfo,
     /// The snapshot exists and has the recorded size.
     pub intact: bool,
+    /// The public keys that it is encrypted to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -61,8 +68,15 @@ pub struct Verification {
     pub revision: i64,
     /// When that revision was archived or backed up.
     pub time: Timestamp,
-    /// A restore with a bump fits into a `--quota-backend-bytes` of this size.
-    pub store_bytes: u64,
+    /// A restore with a bump fits into a `--quota-backend-bytes` of this size. Unknown without decrypting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store_bytes: Option<u64>,
+    /// A restore needs a private key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
+    /// No private key was given, so nothing was decrypted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ciphertext_only: bool,
     /// The warnings that the restore would give about the data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -70,7 +84,13 @@ pub struct Verification {
 
 /// Only the schedule and the history of `selection` apply.
 pub async fn list(store: &Store, selection: &Selection, scratch: &Path) -> Result<Listing> {
-    Ok(listing(&audit::load_catalog(store, scratch).await?, selection))
+    let catalog = audit::load_catalog(store, scratch).await?;
+    let mut listing = listing(&catalog, selection);
+    if let Some(newest) = listing.backups.iter().rfind(|backup| !backup.recipients.is_empty()) {
+        let manifest = &catalog.backup(&newest.info.name)?.manifest;
+        listing.warnings.extend(drills::warn_if_undrilled(store, manifest).await);
+    }
+    Ok(listing)
 }
 
 fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
@@ -105,7 +125,11 @@ fn listing(catalog: &Catalog, selection: &Selection) -> Listing {
             }))
             .collect(),
         backups: (backups.iter())
-            .map(|backup| ListedBackup { info: backup.info().clone(), intact: backup.intact })
+            .map(|backup| ListedBackup {
+                info: backup.info().clone(),
+                intact: backup.intact,
+                recipients: backup.manifest.recipients.clone(),
+            })
             .collect(),
     }
 }
@@ -119,7 +143,8 @@ fn windows(history: &History<'_>) -> Vec<ListedWindow> {
     windows.collect()
 }
 
-/// Reads and checks everything that a restore with the same arguments would read.
+/// Reads and checks everything that a restore with the same arguments would read. Without a private key, it checks
+/// encrypted objects only against their hashes.
 pub async fn verify(
     store: &Store,
     selection: &Selection,
@@ -128,10 +153,46 @@ pub async fn verify(
 ) -> Result<Verification> {
     let catalog = &audit::load_catalog(store, scratch).await?;
     let plan = plan::prepare(store, catalog, selection).await?;
+    let chain = catalog.chain(&plan.chain).filter(|_| !plan.segments.is_empty());
+    let encrypted = plan.base.is_encrypted() || chain.is_some_and(|chain| chain.header.encryption.is_some());
+    if encrypted && store.keys.identities.is_empty() {
+        return verify_ciphertext(store, plan, scratch, progress).await;
+    }
     let Preview { revision, time, store_bytes, warnings } =
         preview(Planned { store, catalog, selection, plan: &plan }, scratch, progress).await?;
     let segments = plan.segments.len();
-    Ok(Verification { backup: plan.base.info, segments, revision, time, store_bytes, warnings })
+    Ok(Verification {
+        backup: plan.base.info,
+        segments,
+        revision,
+        time,
+        store_bytes: Some(store_bytes),
+        encrypted,
+        ciphertext_only: false,
+        warnings,
+    })
+}
+
+async fn verify_ciphertext(
+    store: &Store,
+    plan: Plan,
+    scratch: &Path,
+    progress: &Progress,
+) -> Result<Verification> {
+    SnapshotFile::check_backup(store, &plan.base, scratch, progress).await?;
+    segment::check_stored(store, &plan.chain, &plan.segments, progress).await?;
+    let warning = "nothing was decrypted. The encrypted objects match their hashes, but a restore also needs a \
+                   private key; set --identity-file to check it";
+    Ok(Verification {
+        time: plan.segments.last().map_or(plan.base.info.time, |segment| segment.time),
+        backup: plan.base.info,
+        segments: plan.segments.len(),
+        revision: plan.revision,
+        store_bytes: None,
+        encrypted: true,
+        ciphertext_only: true,
+        warnings: vec![warning.to_owned()],
+    })
 }
 
 /// Saves the named or newest backup as a plain etcd snapshot. If this fails, `output` stays as it was.

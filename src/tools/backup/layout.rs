@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! backups/NAME/OWNER-RANDOM.db.zst     a snapshot; each attempt has its own object
+//! backups/NAME/OWNER-RANDOM.db.zst.age the same, encrypted
 //! backups/NAME/manifest.json           written last, and makes the backup exist
 //! archive/CHAIN/chain.json             written first
 //! archive/CHAIN/AFTER-LAST-TIME.zst    a segment
 //! archive/CHAIN/REV-REV-TIME-TIME.gap  a period in which an archiver was behind
 //! archive/CHAIN/REVISION-STATE.auth    a version of the access rules that an archiver saw
 //! histories/NAME.json                  the histories of backups and chains that do not name theirs
+//! drills/KEYID                         a key with which a drill has decrypted a backup
 //! ```
 
 use std::collections::BTreeMap;
@@ -25,10 +27,14 @@ use crate::Result;
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const HISTORIES: &str = "histories";
+pub(crate) const DRILLS: &str = "drills";
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
 pub(crate) const CHAIN_FILE: &str = "chain.json";
 const SNAPSHOT_SUFFIX: &str = ".db.zst";
+const AGE_SUFFIX: &str = ".age";
 const FORMAT_VERSION: u64 = 1;
+/// The version of the documents of encrypted objects. Kvorum 0.2 and 0.3 neither read nor delete those.
+const ENCRYPTED_FORMAT_VERSION: u64 = 2;
 /// Begins the unique part of a snapshot's file name if a timeline's tag follows.
 const TAG_PREFIX: &str = "0003";
 
@@ -119,16 +125,32 @@ pub(crate) struct Samples {
 }
 
 /// One put, without its key and value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Sample {
+    #[prost(int64, tag = "1")]
     pub revision: i64,
+    #[prost(uint32, tag = "2")]
     pub sub_revision: u32,
     /// The digests of the record and of its key.
+    #[prost(string, tag = "3")]
     pub digest: String,
+    #[prost(string, tag = "4")]
     pub key: String,
+    #[prost(int64, tag = "5")]
     pub create_revision: i64,
+    #[prost(int64, tag = "6")]
     pub version: i64,
+    /// The ID of the key of both digests. Empty if they are plain hashes.
+    #[prost(string, tag = "7")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub digest_key: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Encryption {
+    Age,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,12 +180,28 @@ pub(crate) struct Manifest {
     /// The snapshot's access rules. Absent in manifests of Kvorum 0.3 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthVersion>,
-    /// An archiver took it only because the access rules had changed.
+    /// An archiver took it only because the access rules or its recipients had changed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_auth_change: bool,
+    /// It started its history because the samples of an earlier one have another digest key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub digest_key_changed: bool,
+    /// If this is set, `info.sha256` is the hash of the ciphertext, and the samples are keyed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
+    /// The public keys that the snapshot is encrypted to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
+    /// Replaces `key_digest`, which would confirm a guess of all keys. It is an age file in hexadecimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted_key_digest: Option<String>,
 }
 
 impl Manifest {
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.encryption.is_some()
+    }
+
     pub(crate) fn timeline(&self) -> Timeline {
         let (cluster_id, epoch) = (self.info.cluster_id.clone(), self.info.epoch.clone());
         Timeline { cluster_id, epoch, incarnation: self.incarnation.clone() }
@@ -207,6 +245,9 @@ pub(crate) struct ChainHeader {
     /// The clock was set back from this time, so an earlier chain claims the same times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_set_back_from: Option<Timestamp>,
+    /// All segments of a chain are encrypted, or none. Their recipients can differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
 }
 
 impl ChainHeader {
@@ -284,8 +325,17 @@ pub(crate) fn generate_snapshot_file(schedule: Option<&str>, timeline: &Timeline
     format!("{owner}-{TAG_PREFIX}{}{:06x}{SNAPSHOT_SUFFIX}", timeline.tag(), rand::random::<u32>() >> 8)
 }
 
+/// Returns the file name of the encrypted form. Kvorum 0.2 and 0.3 do not take it for an abandoned snapshot.
+pub(crate) fn encrypted_file(file: &str) -> String {
+    format!("{file}{AGE_SUFFIX}")
+}
+
+fn snapshot_stem(file: &str) -> Option<&str> {
+    file.strip_suffix(AGE_SUFFIX).unwrap_or(file).strip_suffix(SNAPSHOT_SUFFIX)
+}
+
 pub(crate) fn is_snapshot(file: &str) -> bool {
-    file.ends_with(SNAPSHOT_SUFFIX)
+    snapshot_stem(file).is_some()
 }
 
 /// Returns `None` for a file name of Kvorum 0.2, which has no tag.
@@ -294,7 +344,7 @@ pub(crate) fn is_snapshot_from(file: &str, timeline: &Timeline) -> Option<bool> 
 }
 
 pub(crate) fn is_snapshot_of(file: &str, schedule: &str) -> bool {
-    let parts = file.strip_suffix(SNAPSHOT_SUFFIX).and_then(|stem| stem.split_once('-'));
+    let parts = snapshot_stem(file).and_then(|stem| stem.split_once('-'));
     parts.is_some_and(|(owner, random)| {
         owner == owner_tag(schedule) && u64::from_str_radix(random, 16).is_ok()
     })
@@ -318,6 +368,10 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Versioned<T> {
@@ -326,17 +380,23 @@ struct Versioned<T> {
     body: T,
 }
 
+fn version_of(body: &serde_json::Value) -> u64 {
+    if body.get("encryption").is_some() { ENCRYPTED_FORMAT_VERSION } else { FORMAT_VERSION }
+}
+
 pub(crate) fn encode(body: &impl Serialize) -> Bytes {
-    let document = Versioned { format_version: FORMAT_VERSION, body };
+    let format_version = version_of(&serde_json::to_value(body).expect("the document is a struct"));
+    let document = Versioned { format_version, body };
     serde_json::to_vec_pretty(&document).expect("the document is a struct").into()
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T> {
     let invalid = |error| Reason::BackupCorrupt.error(format!("{path} is not valid: {error}"));
     let Versioned { format_version, body } = serde_json::from_slice(bytes).map_err(invalid)?;
-    if format_version != FORMAT_VERSION {
+    if format_version != version_of(&body) {
         return Err(Reason::UnsupportedVersion.error(format!(
-            "{path} has format version {format_version}, but this release reads {FORMAT_VERSION}; upgrade kvorumctl"
+            "{path} has format version {format_version}, but this release reads {FORMAT_VERSION}, and \
+             {ENCRYPTED_FORMAT_VERSION} if it is encrypted; upgrade kvorumctl"
         )));
     }
     serde_json::from_value(body).map_err(invalid)

@@ -3,12 +3,14 @@
 //! `save` and `archive` write to a `store`, in the format of `layout`. `catalog` reads what a store holds,
 //! `history` says whose data it is, and `retention` and `restore` plan from both with pure functions.
 //! A `drill` restores the latest point into a throwaway member, and compares its `digest` with the cluster's.
+//! A store carries the keys for `encryption`, so its readers decrypt by themselves.
 
 mod archive;
 mod catalog;
 mod digest;
 mod download;
 mod drill;
+mod encryption;
 mod history;
 mod inspect;
 mod layout;
@@ -24,14 +26,16 @@ mod upload;
 use kvorum_transfer::{feed, load};
 
 pub use archive::{ArchiveEvent, Archiver, Monitor};
-pub use drill::{DrillOptions, Freshness, drill};
+pub use drill::{DrillOptions, Drilled, Freshness, drill};
+#[doc(hidden)]
+pub use encryption::{Identities, Keys};
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
 pub use restore::plan::Target;
 pub use restore::{Bump, RestoreOptions, RestoreSource, Selection, restore};
 #[doc(hidden)]
 pub use retention::single::{DeleteOptions, delete_backup};
 pub use retention::{PruneOptions, Pruned, Retention, delete_history, prune};
-pub use save::{SaveOptions, save};
+pub use save::{SaveOptions, Saved, save};
 pub use store::{Store, StoreConfig};
 
 /// Receives the name of the current stage, the work done in it, and its total.

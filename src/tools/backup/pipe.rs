@@ -47,6 +47,17 @@ pub(crate) struct Reader {
     current: Bytes,
 }
 
+impl Reader {
+    /// Returns `None` at the end of the input.
+    pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
+        if self.current.is_empty() {
+            self.chunks.blocking_recv()
+        } else {
+            Some(std::mem::take(&mut self.current))
+        }
+    }
+}
+
 impl BufRead for Reader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         while self.current.is_empty()

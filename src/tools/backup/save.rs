@@ -2,6 +2,9 @@
 //!
 //! The store is read before the cluster. So if a history in the store is ahead of the cluster, the cluster has gone
 //! back, and retention sees no backup that is newer than the one that it protects.
+//!
+//! An encrypted snapshot cannot be read back. Its plaintext is copied to a scratch file during the upload and checked
+//! there, and the stored ciphertext is compared with what was sent.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,16 +12,19 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, SaveResult};
+use serde::Serialize;
 
 use crate::catalog::{Backup, Catalog};
+use crate::encryption::drills;
 use crate::history::identify::Identity;
+use crate::history::samples::{Sampler, Scan};
 use crate::history::{Histories, evidence, infer};
-use crate::layout::{self, Manifest};
+use crate::layout::{self, Encryption, Manifest};
 use crate::member::Member;
 use crate::retention::{Pruning, Scope};
 use crate::snapshot_file::SnapshotFile;
-use crate::upload::{discard_snapshot, open_snapshot, upload_snapshot};
-use crate::{Progress, Result, Retention, Store};
+use crate::upload::{Uploaded, discard_snapshot, open_snapshot, upload_snapshot};
+use crate::{Progress, Result, Retention, Store, digest, download};
 
 #[derive(Clone, Debug, Default)]
 pub struct SaveOptions {
@@ -29,10 +35,29 @@ pub struct SaveOptions {
     pub request_id: Option<String>,
     /// Verifies and returns the existing backup of this name, and takes none.
     pub adopt: bool,
-    /// The backup is an archive's base for new access rules, and displaces no scheduled backup.
+    /// The backup is an archive's base for new access rules or recipients, and displaces no scheduled backup.
     pub for_auth_change: bool,
     pub retention: Option<Retention>,
     pub scratch_dir: PathBuf,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Saved {
+    #[serde(flatten)]
+    pub result: SaveResult,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
+    /// The backup started a history because the samples in the store have another digest key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub digest_key_changed: bool,
+    /// The store shows no drill with any of the backup's keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub undrilled: bool,
+    /// These explain the last two fields, and could overflow a termination message.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
 }
 
 pub async fn save(
@@ -40,7 +65,7 @@ pub async fn save(
     store: &Store,
     options: SaveOptions,
     progress: &Progress,
-) -> Result<SaveResult> {
+) -> Result<Saved> {
     let name = options.name.clone().unwrap_or_else(layout::generate_name);
     let request_id = options.request_id.clone().unwrap_or_else(layout::generate_name);
     let save = Save { client, store, options, progress, name, request_id };
@@ -51,9 +76,9 @@ pub async fn save(
         Ok(catalog) => catalog,
         // The backup then names no history, and readers infer one.
         Err(error) if error.reason == Reason::StoreAccessDenied => {
-            let backup = save.save_once(None).await?.info;
-            let prune_error = save.options.retention.map(|_| error);
-            return Ok(SaveResult { backup, prune_error, ..Default::default() });
+            let manifest = save.save_once(None).await?;
+            let prune_error = save.options.retention.is_some().then_some(error);
+            return Ok(save.report(&manifest, SaveResult { prune_error, ..Default::default() }).await);
         }
         Err(error) => return Err(error),
     };
@@ -64,7 +89,8 @@ pub async fn save(
         }
         result => result?,
     };
-    Ok(save.finish(catalog, manifest).await)
+    let result = save.finish(catalog, manifest.clone()).await;
+    Ok(save.report(&manifest, result).await)
 }
 
 struct Save<'a> {
@@ -77,17 +103,33 @@ struct Save<'a> {
 }
 
 impl Save<'_> {
-    async fn adopt(&self) -> Result<SaveResult> {
+    async fn adopt(&self) -> Result<Saved> {
         let catalog = Catalog::load(self.store).await?;
         let manifest = &catalog.backup(&self.name)?.manifest;
         self.verify(manifest).await?;
-        Ok(SaveResult { backup: manifest.info.clone(), adopted: true, ..Default::default() })
+        Ok(self.report(manifest, SaveResult { adopted: true, ..Default::default() }).await)
+    }
+
+    async fn report(&self, manifest: &Manifest, result: SaveResult) -> Saved {
+        let undrilled = drills::warn_if_undrilled(self.store, manifest).await;
+        let key_changed = manifest.digest_key_changed.then(|| {
+            format!(
+                "backup {} starts a new history, because the store's encrypted backups were written with another \
+                 digest key. Retention keeps the old history. Give all writers of the cluster the same --digest-key-file",
+                self.name
+            )
+        });
+        Saved {
+            result: SaveResult { backup: manifest.info.clone(), ..result },
+            encrypted: manifest.is_encrypted(),
+            digest_key_changed: key_changed.is_some(),
+            undrilled: undrilled.is_some(),
+            warnings: key_changed.into_iter().chain(undrilled).collect(),
+        }
     }
 
     async fn verify(&self, manifest: &Manifest) -> Result<()> {
-        SnapshotFile::scan_backup(self.store, manifest, None, &self.options.scratch_dir, self.progress)
-            .await
-            .map(drop)
+        SnapshotFile::check_backup(self.store, manifest, &self.options.scratch_dir, self.progress).await
     }
 
     /// Returns the stored manifest of this request.
@@ -110,6 +152,12 @@ impl Save<'_> {
                 Reason::BackupExists
                     .error(format!("backup {name} already exists in {}; choose another name", store.url))
             })?;
+        if self.store.keys.encryptor().is_some_and(|own| !own.recipients.names().eq(&manifest.recipients)) {
+            return Err(Reason::BackupExists.error(format!(
+                "backup {name} already exists in {}, but is not encrypted to these keys; choose another name",
+                store.url
+            )));
+        }
         if is_repeated {
             self.verify(&manifest).await?;
         }
@@ -130,11 +178,17 @@ impl Save<'_> {
             }
             None => BTreeMap::new(),
         };
-        let digest = upload_snapshot(&member, self.store, &mut manifest, self.progress).await?;
+        let Uploaded { digest: key_digest, crc } =
+            upload_snapshot(&member, self.store, &mut manifest, &file, self.progress).await?;
         let verify = async {
-            // The member computed the checksum in the snapshot, so this check covers every step since.
-            let file = file.read_back(self.store, &mut manifest, self.progress).await?;
-            let scan = file.scan(&manifest.snapshot_path(), samples.values(), self.progress).await?;
+            let sampler = Sampler::new(samples.values(), &self.store.keys);
+            let scan = if manifest.is_encrypted() {
+                self.verify_encrypted(&file, crc, &mut manifest, sampler).await?
+            } else {
+                // The member computed the checksum in the snapshot, so this check covers every step since.
+                let file = file.read_back(self.store, &mut manifest, self.progress).await?;
+                file.scan_with(&manifest.snapshot_path(), sampler, self.progress).await?
+            };
             check_caught_up(scan.revision, source.revision).map(|()| scan)
         };
         let scan = match verify.await {
@@ -145,15 +199,18 @@ impl Save<'_> {
             }
         };
         if let Some(catalog) = catalog {
-            let Identity { history, continues, distinct_from } =
+            let Identity { history, continues, distinct_from, digest_key_changed } =
                 source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
             (manifest.info.history, manifest.continues, manifest.distinct_from) =
                 (history, continues, distinct_from);
+            manifest.digest_key_changed = digest_key_changed;
         }
         (manifest.min_revision, manifest.info.revision) = (scan.revision, scan.revision);
         (manifest.samples, manifest.auth) = (Some(scan.samples), Some(scan.auth));
         manifest.for_auth_change = self.options.for_auth_change;
-        manifest.key_digest = digest.finish(scan.revision).await;
+        if let Some(key_digest) = key_digest.finish(scan.revision).await {
+            digest::record(&mut manifest, key_digest, &self.store.keys);
+        }
         let encoded = layout::encode(&manifest);
         let stored = self.store.put_if_absent(&Manifest::path(&self.name), encoded.clone()).await;
         // After another error the manifest may exist, so the snapshot stays.
@@ -162,6 +219,27 @@ impl Save<'_> {
             discard_snapshot(self.store, &manifest).await;
         }
         stored
+    }
+
+    /// Checks the plaintext in `copy` and the stored ciphertext at once, and records their size and hash.
+    async fn verify_encrypted(
+        &self,
+        copy: &SnapshotFile,
+        sent_crc: u32,
+        manifest: &mut Manifest,
+        sampler: Sampler,
+    ) -> Result<Scan> {
+        let (path, silent) = (manifest.snapshot_path(), crate::silent());
+        let (size, scan, (sha256, crc)) = tokio::try_join!(
+            copy.check_checksum(&path),
+            copy.scan_with(&path, sampler, &silent),
+            download::hash_ciphertext(self.store, manifest, self.progress)
+        )?;
+        if crc != sent_crc {
+            return Err(download::damaged(&path, "the store returned other bytes than were uploaded"));
+        }
+        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256);
+        Ok(scan)
     }
 
     async fn new_manifest(&self, member: &Member) -> Result<Manifest> {
@@ -176,7 +254,14 @@ impl Save<'_> {
             ..Default::default()
         };
         let request_id = self.request_id.clone();
-        Ok(Manifest { info, snapshot, request_id, incarnation: timeline.incarnation, ..Default::default() })
+        let mut manifest =
+            Manifest { info, snapshot, request_id, incarnation: timeline.incarnation, ..Default::default() };
+        if let Some(encryptor) = self.store.keys.encryptor() {
+            manifest.snapshot = layout::encrypted_file(&manifest.snapshot);
+            manifest.encryption = Some(Encryption::Age);
+            manifest.recipients = encryptor.recipients.names().cloned().collect();
+        }
+        Ok(manifest)
     }
 
     /// Applies the retention before the backup. Returns whether another attempt makes sense.
@@ -193,7 +278,9 @@ impl Save<'_> {
         let samples = evidence::read_samples(self.store, catalog, &source, scratch).await?;
         let snapshot = open_snapshot(&member, &mut manifest, crate::silent()).await?;
         let file = SnapshotFile::from_stream(snapshot, scratch).await?;
-        let scan = file.scan(&self.name, samples.values(), self.progress).await?;
+        let scan = file
+            .scan_with(&self.name, Sampler::new(samples.values(), &self.store.keys), self.progress)
+            .await?;
         let identity = source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
         Ok(manifest.info.suspect.is_none().then_some(identity.history))
     }

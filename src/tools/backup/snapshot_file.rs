@@ -11,12 +11,12 @@ use kvorum_core::transfer::FailureReason as Reason;
 use kvorum_snapshot::FileError;
 use kvorum_transfer::ScratchFile;
 
-use crate::download::{read_backup, read_snapshot, unpack};
+use crate::download::{self, read_backup, read_snapshot, unpack};
 use crate::history::samples::{Sampler, Scan};
 use crate::layout::{AuthVersion, Manifest, Samples};
 use crate::load::{LoadError, blocking};
 use crate::store::Object;
-use crate::{Progress, Result, Store, pipe};
+use crate::{Identities, Keys, Progress, Result, Store, pipe};
 
 pub(crate) struct SnapshotFile(ScratchFile);
 
@@ -43,6 +43,17 @@ impl SnapshotFile {
         Ok(file.into())
     }
 
+    /// Returns another handle, for writing the snapshot.
+    pub(crate) fn writer(&self) -> Result<File> {
+        self.0.0.try_clone().map_err(|error| download::copy_failed("the snapshot", &error))
+    }
+
+    /// Checks the snapshot against its own checksum, and returns its size.
+    pub(crate) async fn check_checksum(&self, name: &str) -> Result<u64> {
+        let (file, name) = (self.writer()?, name.to_owned());
+        blocking(move || download::check_file(&name, &file)).await
+    }
+
     pub(crate) async fn from_backup(
         store: &Store,
         manifest: &Manifest,
@@ -56,7 +67,9 @@ impl SnapshotFile {
         input: impl Stream<Item = Result<Bytes>>,
         scratch: &Path,
     ) -> Result<Self> {
-        unpack("the snapshot", input, ScratchFile::create(scratch)?.0, |_| ()).await.map(Self::from)
+        unpack("the snapshot", input, &Identities::default(), ScratchFile::create(scratch)?.0, |_| ())
+            .await
+            .map(Self::from)
     }
 
     /// Also returns the object's modification time.
@@ -67,8 +80,9 @@ impl SnapshotFile {
         progress: &Progress,
     ) -> Result<(Self, Timestamp)> {
         let (Object { size, modified, .. }, input) = store.stream(path).await?;
-        let file =
-            unpack(path, input, ScratchFile::create(scratch)?.0, |done| progress("Downloading", done, size));
+        let file = unpack(path, input, &store.keys.identities, ScratchFile::create(scratch)?.0, |done| {
+            progress("Downloading", done, size)
+        });
         Ok((file.await?.into(), modified))
     }
 
@@ -76,6 +90,7 @@ impl SnapshotFile {
     /// modification time, which is 1970 for a pipe.
     pub(crate) async fn from_file(
         path: &str,
+        identities: &Identities,
         scratch: &Path,
         progress: &Progress,
     ) -> Result<(Self, Timestamp)> {
@@ -92,7 +107,7 @@ impl SnapshotFile {
             return Ok((file.into(), modified));
         }
         let (size, input) = (metadata.len(), pipe::read_file(file).map_err(failed));
-        let file = unpack(path, input, ScratchFile::create(scratch)?.0, |done| {
+        let file = unpack(path, input, identities, ScratchFile::create(scratch)?.0, |done| {
             progress("Decompressing", done, size)
         });
         Ok((file.await?.into(), modified))
@@ -110,7 +125,16 @@ impl SnapshotFile {
         expected: impl IntoIterator<Item = &'a Samples>,
         progress: &Progress,
     ) -> Result<Scan> {
-        let (path, mut sampler, progress) = (self.path(), Sampler::new(expected), progress.clone());
+        self.scan_with(name, Sampler::new(expected, &Keys::default()), progress).await
+    }
+
+    pub(crate) async fn scan_with(
+        &self,
+        name: &str,
+        mut sampler: Sampler,
+        progress: &Progress,
+    ) -> Result<Scan> {
+        let (path, progress) = (self.path(), progress.clone());
         let scan = blocking(move || {
             let progress = |done, total| progress("Checking", done, total);
             let summary =
@@ -120,6 +144,20 @@ impl SnapshotFile {
             Ok(scan)
         });
         scan.await.map_err(|error| LoadError::Snapshot(FileError { path: name.into(), ..error }).into())
+    }
+
+    /// Checks a backup without a private key. An encrypted one was scanned when it was saved, so its hash is enough.
+    pub(crate) async fn check_backup(
+        store: &Store,
+        manifest: &Manifest,
+        scratch: &Path,
+        progress: &Progress,
+    ) -> Result<()> {
+        if manifest.is_encrypted() {
+            let (sha256, _) = download::hash_ciphertext(store, manifest, progress).await?;
+            return download::check_sha256(manifest, &sha256);
+        }
+        Self::scan_backup(store, manifest, None, scratch, progress).await.map(drop)
     }
 
     /// Downloads a backup and runs [`Self::scan`] on it.

@@ -1,19 +1,24 @@
-//! Streams a snapshot through zstd into a store.
+//! Streams a snapshot through zstd, and age if the store has recipients, into the store.
 
-use std::io::{self, Read};
+use std::fs::File;
+use std::io::{self, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flate2::Crc;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use kvorum_core::transfer::FailureReason as Reason;
+use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use object_store::MultipartUpload;
 use tokio::sync::mpsc;
 
 use crate::digest::PendingDigest;
+use crate::download::copy_failed;
+use crate::encryption::Recipients;
 use crate::layout::Manifest;
 use crate::member::{Member, cluster_error};
 use crate::pipe::{Reader, pipe};
+use crate::snapshot_file::SnapshotFile;
 use crate::{Progress, Result, Store};
 
 /// S3 allows 10,000 parts, so a compressed backup can have 78 GiB.
@@ -23,26 +28,40 @@ pub(crate) const COMPRESSION_LEVEL: i32 = 1;
 /// Cleanup must not delay the error of an unreachable store for long.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
+pub(crate) struct Uploaded {
+    pub digest: PendingDigest,
+    /// The CRC-32 of the bytes that were sent. Unlike a SHA-256, it does not slow the upload.
+    pub crc: u32,
+}
+
 /// Uploads a member's snapshot, and records its time and size in the manifest. Also starts to read the member's digest
-/// at the snapshot's revision, before a compaction can remove that.
+/// at the snapshot's revision, before a compaction can remove that. An encrypted upload cannot be scanned, so
+/// its plaintext is written to `copy`.
 pub(crate) async fn upload_snapshot(
     member: &Member,
     store: &Store,
     manifest: &mut Manifest,
+    copy: &SnapshotFile,
     progress: &Progress,
-) -> Result<PendingDigest> {
+) -> Result<Uploaded> {
     let path = manifest.snapshot_path();
+    let encryption = match store.keys.encryptor() {
+        Some(encryptor) => Some((encryptor.recipients.clone(), copy.writer()?)),
+        None => None,
+    };
     // This comes first, so that a failing store costs the cluster no snapshot.
     let mut upload = store.start_upload(&path).await?;
     let transfer = async {
         let snapshot = open_snapshot(member, manifest, progress.clone()).await?;
         let digest = PendingDigest::start(member, manifest.info.revision);
-        upload_compressed(snapshot, store, &path, upload.as_mut()).await.map(|size| (size, digest))
+        upload_compressed(snapshot, encryption, store, &path, upload.as_mut())
+            .await
+            .map(|sent| (sent, digest))
     };
     match transfer.await {
-        Ok((size, digest)) => {
+        Ok(((size, crc), digest)) => {
             manifest.info.size_bytes = size;
-            Ok(digest)
+            Ok(Uploaded { digest, crc })
         }
         Err(error) => {
             let _ = tokio::time::timeout(CLEANUP_TIMEOUT, upload.abort()).await;
@@ -81,36 +100,89 @@ pub(crate) async fn open_snapshot(
     }))
 }
 
-/// Returns the compressed size. At most four parts are in memory.
+/// Returns the size and the CRC-32 of the object. At most four parts are in memory.
 async fn upload_compressed(
     snapshot: impl Stream<Item = Result<Bytes>>,
+    encryption: Option<(Recipients, File)>,
     store: &Store,
     path: &str,
     upload: &mut dyn MultipartUpload,
-) -> Result<u64> {
+) -> Result<(u64, u32)> {
     let failed = |error| store.error("write", path, &error);
     let (sender, mut parts) = mpsc::channel(1);
     let compression = pipe(snapshot, move |input| {
-        compress(input, &sender)
-            .map_err(|error| Reason::LocalIoError.error(format!("cannot compress: {error}")))
+        let parts = Parts { sender, part: Vec::new(), size: 0, crc: Crc::new() };
+        let parts = match encryption {
+            Some((recipients, copy)) => {
+                let output = recipients.wrap(parts).map_err(compression_failed)?;
+                compress(input, Some(copy), output)?.finish().map_err(compression_failed)?
+            }
+            None => compress(input, None, parts)?,
+        };
+        parts.finish().map_err(compression_failed)
     });
     let uploads = stream::poll_fn(|context| parts.poll_recv(context))
         .map(|part| upload.put_part(part.into()))
         .buffer_unordered(CONCURRENT_PARTS)
         .map_err(failed);
-    let (size, ()) = tokio::try_join!(compression, uploads.try_collect::<()>())?;
+    let (sent, ()) = tokio::try_join!(compression, uploads.try_collect::<()>())?;
     upload.complete().await.map_err(failed)?;
-    Ok(size)
+    Ok(sent)
 }
 
-fn compress(input: Reader, parts: &mpsc::Sender<Vec<u8>>) -> io::Result<u64> {
-    let mut encoder = zstd::stream::read::Encoder::with_buffer(input, COMPRESSION_LEVEL)?;
-    let mut size = 0;
-    loop {
-        let mut part = Vec::with_capacity(PART_BYTES);
-        size += encoder.by_ref().take(PART_BYTES as u64).read_to_end(&mut part)? as u64;
-        if part.is_empty() || parts.blocking_send(part).is_err() {
-            return Ok(size);
+fn compress<W: Write>(mut input: Reader, mut copy: Option<File>, output: W) -> Result<W> {
+    let mut encoder = zstd::Encoder::new(output, COMPRESSION_LEVEL).map_err(compression_failed)?;
+    while let Some(chunk) = input.next_chunk() {
+        if let Some(copy) = &mut copy {
+            copy.write_all(&chunk).map_err(|error| copy_failed("the snapshot", &error))?;
         }
+        encoder.write_all(&chunk).map_err(compression_failed)?;
+    }
+    encoder.finish().map_err(compression_failed)
+}
+
+fn compression_failed(error: io::Error) -> TransferError {
+    Reason::LocalIoError.error(format!("cannot compress: {error}"))
+}
+
+/// Cuts what is written into parts of [`PART_BYTES`].
+struct Parts {
+    sender: mpsc::Sender<Vec<u8>>,
+    part: Vec<u8>,
+    size: u64,
+    crc: Crc,
+}
+
+impl Parts {
+    fn send(&mut self) -> io::Result<()> {
+        let part = std::mem::take(&mut self.part);
+        self.sender.blocking_send(part).map_err(|_| io::Error::other("the upload has stopped"))
+    }
+
+    /// Sends the last part, and returns the size and the CRC-32 of all.
+    fn finish(mut self) -> io::Result<(u64, u32)> {
+        if !self.part.is_empty() {
+            self.send()?;
+        }
+        Ok((self.size, self.crc.sum()))
+    }
+}
+
+impl Write for Parts {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let free = PART_BYTES - self.part.len();
+        let bytes = &bytes[..bytes.len().min(free)];
+        self.part.reserve_exact(free);
+        self.part.extend_from_slice(bytes);
+        self.crc.update(bytes);
+        self.size += bytes.len() as u64;
+        if self.part.len() == PART_BYTES {
+            self.send()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

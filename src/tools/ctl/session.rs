@@ -120,6 +120,7 @@ impl Session {
                 }
                 // These configure the backup commands, and stay exported in a shell that runs others.
                 None if name == "ETCDCTL_STORE" || name.starts_with("ETCDCTL_STORE_") => continue,
+                None if name == "ETCDCTL_IDENTITY_FILE" => continue,
                 _ => "unrecognized environment variable",
             };
             warnings += &log_line("warn", warning, &[("environment-variable", &redacted(name, value))]);

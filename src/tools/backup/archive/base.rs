@@ -1,5 +1,6 @@
 //! Takes a full backup whenever the end of the chain has no base: in a new chain, or after objects were lost. It also
-//! takes one after the access rules have changed, because a restore gets those from its base.
+//! takes one after the access rules have changed, because a restore gets those from its base. A new recipient
+//! gets one too, so that its private key alone restores the latest point.
 //!
 //! A new chain belongs to the history of its first base. The same check finds where the window starts after
 //! retention has run.
@@ -43,6 +44,14 @@ impl Backoff {
     }
 }
 
+/// A base of the chain's end. A better one is greater.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Base {
+    /// Each of the archiver's recipients can read it.
+    is_readable: bool,
+    rules: AuthVersion,
+}
+
 /// Outlives a chain, so that chains that keep ending do not load the cluster with snapshots.
 pub(super) struct Bases<'a> {
     archiver: &'a Archiver,
@@ -81,7 +90,7 @@ impl<'a> Bases<'a> {
             let may_save = std::mem::take(&mut has_waited);
             match base {
                 None => self.missing.wait().await,
-                Some(rules) if auth.get() <= Some(rules) => {
+                Some(Base { is_readable: true, rules }) if auth.get() <= Some(rules) => {
                     monitor.set_error(Activity::Base, None);
                     let idle = (started.elapsed() * IDLE_TIME_PER_LISTING_TIME).min(DELAY_MAX);
                     let idle = idle.max(*flush_interval * FLUSHES_PER_CHECK);
@@ -90,7 +99,7 @@ impl<'a> Bases<'a> {
                 }
                 Some(_) if may_save => {}
                 // The store is then read again, because another process may have saved a backup meanwhile.
-                Some(rules) => {
+                Some(Base { rules, .. }) => {
                     // Enabling auth does not wait, because until the next base a restore would publish the keys.
                     let is_open = !rules.enabled && !self.was_enabled;
                     tokio::select! {
@@ -120,8 +129,8 @@ impl<'a> Bases<'a> {
         }
     }
 
-    /// Returns the newest access rules among the bases of the chain's end, if it has any. Also updates the status.
-    async fn find_base(&self, chain: &Chain) -> Result<Option<AuthVersion>> {
+    /// Returns the best base of the chain's end, if it has any. Also updates the status.
+    async fn find_base(&self, chain: &Chain) -> Result<Option<Base>> {
         let Archiver { store, monitor, .. } = self.archiver;
         if chain.header.awaits_base {
             return Ok(None);
@@ -144,7 +153,14 @@ impl<'a> Bases<'a> {
         let has_base = open.is_some();
         monitor.set_window(open.or_else(|| newest_window(&catalog, stored)), has_base);
         let bases = end.into_iter().flat_map(|(history, span)| history.bases(span));
-        Ok(bases.map(|(base, _)| self.rules_of(base)).max())
+        Ok(bases
+            .map(|(base, _)| Base { is_readable: self.is_readable(base), rules: self.rules_of(base) })
+            .max())
+    }
+
+    fn is_readable(&self, Backup { manifest, .. }: &Backup) -> bool {
+        let own = self.archiver.store.keys.encryptor().filter(|_| manifest.is_encrypted());
+        own.is_none_or(|own| own.recipients.names().all(|name| manifest.recipients.contains(name)))
     }
 
     /// A base of Kvorum 0.3 states no rules, so it is current only if they have never changed.
@@ -173,7 +189,9 @@ impl<'a> Bases<'a> {
         backoff.last_save = Some(Instant::now());
         let result = crate::save(client, store, options, &crate::silent()).await;
         backoff.last_save = Some(Instant::now());
-        let backup = result?.backup;
+        let saved = result?;
+        saved.warnings.iter().for_each(|warning| self.archiver.monitor.log(ArchiveEvent::Warning(warning)));
+        let backup = saved.result.backup;
         refuse_suspect(backup.suspect.clone())?;
         if backup.history.is_empty() {
             return Err(

@@ -37,9 +37,17 @@ const IDLE_TIME_PER_HEARTBEAT: u32 = 10;
 pub(super) struct Tip {
     pub revision: i64,
     pub time: Timestamp,
-    pub digest: Vec<u8>,
+    pub digest: TipDigest,
     /// The cluster had acknowledged no later revision at this time.
     pub complete_until: Timestamp,
+}
+
+/// The digest of a chain's last revision.
+pub(super) enum TipDigest {
+    /// Empty if the chain has no revision yet.
+    Plain(Vec<u8>),
+    /// From an encrypted segment.
+    Keyed(Vec<u8>),
 }
 
 /// Why a chain cannot continue.
@@ -77,6 +85,8 @@ pub(super) struct Capture<'a> {
     segment: Segment,
     name: SegmentName,
     bytes: usize,
+    /// Stands in for the segment's digests until the cluster has sent the tip's revision again.
+    keyed_tip: Option<Vec<u8>>,
     sealed_at: Timestamp,
     heads: Heads,
     last_change: Instant,
@@ -90,18 +100,19 @@ impl<'a> Capture<'a> {
         queue: Queue,
         auth: &'a AuthWatch,
     ) -> Self {
+        let (digest, keyed_tip) = match tip.digest {
+            TipDigest::Plain(digest) => (digest, None),
+            TipDigest::Keyed(digest) => (Vec::new(), Some(digest)),
+        };
         Self {
             archiver,
             timeline,
             queue,
             auth,
-            segment: Segment {
-                previous_digest: tip.digest.clone(),
-                last_digest: tip.digest,
-                ..Default::default()
-            },
+            segment: Segment { previous_digest: digest.clone(), last_digest: digest, ..Default::default() },
             name: SegmentName { after: tip.revision, last: tip.revision, time: tip.time },
             bytes: 0,
+            keyed_tip,
             sealed_at: tip.time,
             heads: Heads::new(tip.complete_until),
             last_change: Instant::now(),
@@ -133,7 +144,7 @@ impl<'a> Capture<'a> {
             None => self.reconnect().await?,
         };
         // The last archived revision is read again, to detect another cluster with the same ID.
-        let overlap = i64::from(!self.segment.last_digest.is_empty());
+        let overlap = i64::from(self.has_digest());
         let mut feed =
             Feed::after(&member.client, Position { revision: self.name.last - overlap, ..member.position });
         let mut probes = pin!(probe_heads(&member.client));
@@ -151,11 +162,26 @@ impl<'a> Capture<'a> {
         }
     }
 
+    fn has_digest(&self) -> bool {
+        !self.segment.last_digest.is_empty() || self.keyed_tip.is_some()
+    }
+
+    /// Returns whether this is the digest of the last archived revision.
+    fn confirm_last(&mut self, digest: Vec<u8>) -> bool {
+        let Some(expected) = self.keyed_tip.take() else { return digest == self.segment.last_digest };
+        let is_same =
+            self.archiver.store.keys.digest_key().is_some_and(|key| key.of_revision(&digest) == expected);
+        if is_same {
+            (self.segment.previous_digest, self.segment.last_digest) = (digest.clone(), digest);
+        }
+        is_same
+    }
+
     async fn reconnect(&mut self) -> Result<Member, Disconnect> {
         let member = Member::choose(&self.archiver.client).await.map_err(Disconnect::Retry)?;
         Position { revision: self.name.last, ..member.position }.check_precedes(member.position)?;
         // Revision 1 is the empty store, with which every history begins.
-        let is_comparable = !self.segment.last_digest.is_empty() || self.name.last == 1;
+        let is_comparable = self.has_digest() || self.name.last == 1;
         let is_unchanged =
             !self.timeline.incarnation.is_empty() && member.position.revision == self.name.last;
         if !is_comparable && !is_unchanged {
@@ -223,7 +249,7 @@ impl<'a> Capture<'a> {
     /// Adds revisions, and returns the leases that are new to the segment.
     fn append(&mut self, mut changes: Vec<Change>, received_at: Timestamp) -> Result<Vec<i64>, Disconnect> {
         if changes.first().is_some_and(|change| change.revision == self.name.last)
-            && segment::digest(&changes.remove(0).events) != self.segment.last_digest
+            && !self.confirm_last(segment::digest(&changes.remove(0).events))
         {
             let cause = format!("revision {} differs from the archived one", self.name.last);
             return Err(Disconnect::ChainEnded(cause.into()));
@@ -232,7 +258,7 @@ impl<'a> Capture<'a> {
         let Some(last) = changes.last() else { return Ok(leases) };
         self.advance_time(received_at)?;
         (self.name.last, self.segment.last_digest) = (last.revision, segment::digest(&last.events));
-        self.last_change = Instant::now();
+        (self.last_change, self.keyed_tip) = (Instant::now(), None);
         for Change { revision, mut events } in changes {
             for pair in events.iter().filter_map(|event| event.kv.as_ref()).filter(|pair| pair.lease != 0) {
                 self.segment.lease_ttls.entry(pair.lease).or_insert_with(|| {
@@ -287,7 +313,8 @@ impl<'a> Capture<'a> {
             self.segment.lease_ttls.iter().filter(|(_, ttl)| **ttl == 0).map(|(id, _)| *id).collect();
         self.read_ttls(client, unknown).await;
         self.segment.complete_until = self.heads.not_before(self.name.last + 1).as_microsecond();
-        self.queue.push(self.name, self.segment.compress(), self.segment.gaps()).await;
+        let bytes = self.segment.encode_for(self.name, &self.archiver.store.keys);
+        self.queue.push(self.name, bytes, self.segment.gaps()).await;
         self.segment.previous_digest.clone_from(&self.segment.last_digest);
         self.segment.records.clear();
         self.segment.lease_ttls.clear();

@@ -11,6 +11,7 @@
 mod auth;
 mod base;
 mod capture;
+mod envelope;
 mod heads;
 pub(crate) mod segment;
 mod status;
@@ -27,13 +28,13 @@ use tokio_util::sync::CancellationToken;
 
 use auth::AuthWatch;
 use base::Bases;
-use capture::{Capture, ChainEnd, Tip};
-use segment::TIME_RESOLUTION;
+use capture::{Capture, ChainEnd, Tip, TipDigest};
+use segment::{Stored, TIME_RESOLUTION};
 use status::Activity;
 pub use status::{ArchiveEvent, Monitor};
 
 use crate::catalog::{Catalog, Chain};
-use crate::layout::{self, ChainHeader};
+use crate::layout::{self, ChainHeader, Encryption};
 use crate::member::Member;
 use crate::{Result, Store};
 
@@ -94,11 +95,14 @@ impl Archiver {
         let member = Member::choose(&self.client).await?;
         let start_time = Timestamp::now();
         let mut clock_set_back_from = ended.and_then(|end| end.clock_set_back_from);
+        let encryption = self.store.keys.encrypts().then_some(Encryption::Age);
         if let Some(chain) = resumable_chain(&catalog, &self.schedule, &member) {
             self.monitor.set_window(base::newest_window(&catalog, chain), false);
             if chain.end_time().duration_since(start_time) > TIME_RESOLUTION {
                 clock_set_back_from = Some(chain.end_time());
-            } else if let Some(tip) = self.read_tip(chain).await? {
+            } else if chain.header.encryption == encryption
+                && let Some(tip) = self.read_tip(chain).await?
+            {
                 return Ok((Chain::new(chain.id.clone(), chain.header.clone()), tip, member));
             }
         }
@@ -109,9 +113,15 @@ impl Archiver {
             history: String::new(),
             awaits_base: true,
             clock_set_back_from,
+            encryption,
         };
         let revision = member.position.revision;
-        let tip = Tip { revision, time: start_time, digest: Vec::new(), complete_until: asked_at };
+        let tip = Tip {
+            revision,
+            time: start_time,
+            digest: TipDigest::Plain(Vec::new()),
+            complete_until: asked_at,
+        };
         let chain = Chain::new(layout::generate_name(), header);
         self.write_header(&chain).await?;
         Ok((chain, tip, member))
@@ -120,15 +130,22 @@ impl Archiver {
     /// Returns `None` if the chain has no revision that could be compared with the cluster's history.
     async fn read_tip(&self, chain: &Chain) -> Result<Option<Tip>> {
         let Some(name) = chain.last_segment() else { return Ok(None) };
-        let segment = match segment::read(&self.store, &chain.id, name).await {
+        let own_key = self.store.keys.encryptor().map(|encryptor| encryptor.digest_key.id());
+        let (digest, complete_until) = match segment::read_stored(&self.store, &chain.id, name).await {
             Err(error) if error.reason.is_transient() => return Err(error),
-            segment => segment.unwrap_or_default(),
+            Ok(Stored::Plain(segment)) if !segment.last_digest.is_empty() => {
+                (TipDigest::Plain(segment.last_digest), segment.complete_until)
+            }
+            Ok(Stored::Encrypted(envelope))
+                if !envelope.last_digest.is_empty() && own_key == Some(&envelope.digest_key) =>
+            {
+                (TipDigest::Keyed(envelope.last_digest), envelope.complete_until)
+            }
+            _ => return Ok(None),
         };
         let complete_until =
-            if segment.complete_until > 0 { segment::from_micros(segment.complete_until) } else { name.time };
-        let tip =
-            Tip { revision: name.last, time: chain.end_time(), digest: segment.last_digest, complete_until };
-        Ok((!tip.digest.is_empty()).then_some(tip))
+            if complete_until > 0 { segment::from_micros(complete_until) } else { name.time };
+        Ok(Some(Tip { revision: name.last, time: chain.end_time(), digest, complete_until }))
     }
 
     async fn write_header(&self, chain: &Chain) -> Result<()> {

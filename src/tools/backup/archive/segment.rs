@@ -1,9 +1,11 @@
 //! Archive segments: one protobuf message in a zstd frame with a checksum.
 //!
 //! A revision has no time of its own. A record bounds it from both sides: `not_before` and `received`.
+//! In an encrypted chain, each segment is inside an [`Envelope`].
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::pin::pin;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
@@ -13,10 +15,11 @@ use kvorum_core::transfer::{FailureReason as Reason, Gap, TransferError};
 use kvorum_proto::mvccpb::Event;
 use prost::Message;
 
+use super::envelope::Envelope;
 use crate::catalog::gaps;
 use crate::layout::SegmentName;
 use crate::upload::COMPRESSION_LEVEL;
-use crate::{Progress, Result, Store};
+use crate::{Identities, Keys, Progress, Result, Store};
 
 const CONCURRENT_READS: usize = 8;
 /// A revision whose time is known less precisely than this is in a gap.
@@ -94,22 +97,69 @@ impl Segment {
     }
 
     pub(crate) fn compress(&self) -> Bytes {
-        let compress = || {
-            let mut encoder = zstd::Encoder::new(Vec::new(), COMPRESSION_LEVEL)?;
-            encoder.include_checksum(true)?;
-            encoder.write_all(&self.encode_to_vec())?;
-            encoder.finish()
-        };
-        compress().expect("compression in memory does not fail").into_boxed_slice().into()
+        compress(self)
+    }
+
+    /// Returns the object to store, which is encrypted if `keys` have recipients.
+    pub(crate) fn encode_for(&self, name: SegmentName, keys: &Keys) -> Bytes {
+        match keys.encryptor() {
+            Some(encryptor) => compress(&Envelope::seal(self, name, encryptor)),
+            None => self.compress(),
+        }
     }
 
     pub(crate) fn decompress(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Segment> {
-        let plain = zstd::decode_all(bytes).map_err(|error| damaged(chain, name, error))?;
-        let segment = Segment::decode(Bytes::from(plain)).map_err(|error| damaged(chain, name, error))?;
+        Self::parse(chain, name, decompress(chain, name, bytes)?)
+    }
+
+    fn parse(chain: &str, name: SegmentName, message: Bytes) -> Result<Segment> {
+        let segment = Segment::decode(message).map_err(|error| damaged(chain, name, error))?;
         if !segment.records.iter().map(|record| record.revision).eq((name.after..=name.last).skip(1)) {
             return Err(damaged(chain, name, "its revisions do not match its name"));
         }
         Ok(segment)
+    }
+}
+
+fn compress(message: &impl Message) -> Bytes {
+    let compress = || {
+        let mut encoder = zstd::Encoder::new(Vec::new(), COMPRESSION_LEVEL)?;
+        encoder.include_checksum(true)?;
+        encoder.write_all(&message.encode_to_vec())?;
+        encoder.finish()
+    };
+    compress().expect("compression in memory does not fail").into_boxed_slice().into()
+}
+
+fn decompress(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Bytes> {
+    zstd::decode_all(bytes).map(Bytes::from).map_err(|error| damaged(chain, name, error))
+}
+
+/// An intact segment, as far as it can be read without a private key.
+pub(crate) enum Stored {
+    Plain(Segment),
+    Encrypted(Envelope),
+}
+
+impl Stored {
+    pub(super) fn decode(chain: &str, name: SegmentName, bytes: &[u8]) -> Result<Stored> {
+        let message = decompress(chain, name, bytes)?;
+        let envelope = Envelope::decode(message.clone()).map_err(|error| damaged(chain, name, error))?;
+        if envelope.ciphertext.is_empty() {
+            return Segment::parse(chain, name, message).map(Self::Plain);
+        }
+        envelope.check(name).map_err(|problem| damaged(chain, name, problem))?;
+        Ok(Self::Encrypted(envelope))
+    }
+
+    pub(super) fn open(self, chain: &str, name: SegmentName, identities: &Identities) -> Result<Segment> {
+        match self {
+            Self::Plain(segment) => Ok(segment),
+            Self::Encrypted(Envelope { ciphertext, .. }) => {
+                let bytes = identities.decrypt_all(&format!("segment {}", name.path(chain)), &ciphertext)?;
+                Segment::decompress(chain, name, &bytes.map_err(|error| damaged(chain, name, error))?)
+            }
+        }
     }
 }
 
@@ -127,29 +177,58 @@ pub(crate) fn read_all(
         progress("Reading the archive", index as u64, names.len() as u64);
         let segment = segment?;
         if !segment.continues(name, last, &last_digest) {
-            return Err(damaged(
-                chain,
-                name,
-                format!("it follows another revision {last} than the chain has"),
-            ));
+            return Err(forked(chain, name, last));
         }
         (last, last_digest) = (name.last, segment.last_digest.clone());
         Ok(segment)
     })
 }
 
+/// Checks segments in order without decrypting them.
+pub(crate) async fn check_stored(
+    store: &Store,
+    chain: &str,
+    names: &[SegmentName],
+    progress: &Progress,
+) -> Result<()> {
+    let downloads = stream::iter(names).map(|&name| read_stored(store, chain, name));
+    let (mut downloads, mut previous) =
+        (pin!(downloads.buffered(CONCURRENT_READS).enumerate()), Envelope::default());
+    while let Some((index, stored)) = downloads.next().await {
+        progress("Checking the archive", index as u64, names.len() as u64);
+        let Stored::Encrypted(envelope) = stored? else { continue };
+        if !envelope.continues(&previous) {
+            return Err(forked(chain, names[index], names[index].after));
+        }
+        previous = envelope;
+    }
+    Ok(())
+}
+
 pub(crate) async fn read(store: &Store, chain: &str, name: SegmentName) -> Result<Segment> {
+    read_stored(store, chain, name).await?.open(chain, name, &store.keys.identities)
+}
+
+pub(crate) async fn read_stored(store: &Store, chain: &str, name: SegmentName) -> Result<Stored> {
     let bytes = store.get(&name.path(chain)).await?;
-    Segment::decompress(chain, name, &bytes.ok_or_else(|| damaged(chain, name, "it was deleted"))?)
+    Stored::decode(chain, name, &bytes.ok_or_else(|| damaged(chain, name, "it was deleted"))?)
 }
 
 /// Checks that a segment is intact. The archiver keeps replacing its heartbeats, so one of those may be gone.
 pub(crate) async fn check(store: &Store, chain: &str, name: SegmentName) -> Result<()> {
     match store.get(&name.path(chain)).await? {
-        Some(bytes) => Segment::decompress(chain, name, &bytes).map(drop),
+        // A restore needs no key for a heartbeat, because it uses only the name.
+        Some(bytes) if name.is_heartbeat() => Stored::decode(chain, name, &bytes).map(drop),
+        Some(bytes) => {
+            Stored::decode(chain, name, &bytes)?.open(chain, name, &store.keys.identities).map(drop)
+        }
         None if name.is_heartbeat() => Ok(()),
         None => Err(damaged(chain, name, "it was deleted")),
     }
+}
+
+fn forked(chain: &str, name: SegmentName, revision: i64) -> TransferError {
+    damaged(chain, name, format!("it follows another revision {revision} than the chain has"))
 }
 
 fn damaged(chain: &str, name: SegmentName, problem: impl std::fmt::Display) -> TransferError {

@@ -15,6 +15,7 @@ pub enum ArchiveEvent<'a> {
     Started { chain: &'a str, revision: i64 },
     ChainEnded { chain: &'a str, cause: &'a str },
     BaseSaved(&'a BackupInfo),
+    Warning(&'a str),
     GapRecorded(&'a Gap),
     UnrelatedFound(&'a UnrelatedHistories),
     Failing(&'a TransferError),

@@ -2,8 +2,8 @@
 //!
 //! It finds the latest `point` of the live cluster's history, reads the cluster's digest at that revision, restores
 //! the point into a `throwaway` member with the cluster's `limits`, and compares that member's digest. It then reads
-//! the `window` of older segments, which the restore did not need. A drill that cannot do all of this fails. It writes
-//! neither to the store nor to the cluster.
+//! the `window` of older segments, which the restore did not need. A drill that cannot do all of this fails. It never
+//! writes to the cluster, and to the store only which keys it has decrypted with.
 
 mod limits;
 mod point;
@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{DrillResult, FailureReason as Reason, KeyDigest, RestoreResult};
+use serde::Serialize;
 use tokio::time::sleep;
 
 use limits::Limits;
@@ -24,10 +25,11 @@ use point::Point;
 use throwaway::Throwaway;
 
 use crate::catalog::Catalog;
+use crate::encryption::drills;
 use crate::history::audit;
 use crate::member::Member;
 use crate::restore::{Bump, Planned, restore_plan};
-use crate::{Progress, RestoreOptions, RestoreSource, Result, Store, StoreConfig, digest};
+use crate::{Identities, Progress, RestoreOptions, RestoreSource, Result, Store, StoreConfig, digest};
 
 /// Retention and compaction can each remove what a drill is reading.
 const ATTEMPTS: usize = 3;
@@ -45,7 +47,23 @@ pub struct DrillOptions {
     pub scratch_dir: PathBuf,
 }
 
-pub async fn drill(cluster: &Client, options: &DrillOptions, progress: &Progress) -> Result<DrillResult> {
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Drilled {
+    #[serde(flatten)]
+    pub result: DrillResult,
+    /// The base backup was encrypted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub decrypted: bool,
+    /// The IDs of the base's recipients whose private keys the drill had.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub decrypted_with: Vec<String>,
+    #[serde(skip)]
+    pub warnings: Vec<String>,
+}
+
+pub async fn drill(cluster: &Client, options: &DrillOptions, progress: &Progress) -> Result<Drilled> {
     let drill = Drill { cluster, store: options.store.open()?, options, progress };
     for _ in 1..ATTEMPTS {
         let located = drill.wait_for_point().await?;
@@ -96,17 +114,19 @@ impl Drill<'_> {
         }
     }
 
-    async fn check(&self, located: &Located) -> Result<DrillResult> {
+    async fn check(&self, located: &Located) -> Result<Drilled> {
         let Located { catalog, member, point, .. } = located;
+        let identities = &self.store.keys.identities;
+        identities.check(&point.plan.base)?;
         // This comes first, because the cluster may compact the revision during a long restore.
-        let (expected, recorded) = reference(member, point).await?;
+        let (expected, recorded) = reference(member, point, identities).await?;
         let (restored, actual, restore_time) = self.restore(located).await?;
         compare(point, &expected, &restored, &actual)?;
         let mut segments = point.plan.segments.len();
         if self.options.check_archive {
             segments += window::check(&self.store, catalog, point, self.progress).await?;
         }
-        Ok(DrillResult {
+        let result = DrillResult {
             history: restored.history,
             backup: restored.source,
             revision: point.plan.revision,
@@ -116,7 +136,24 @@ impl Drill<'_> {
             recorded_reference: recorded,
             segments: segments as u64,
             restore_milliseconds: (located.listing_time + restore_time).as_millis() as u64,
-        })
+        };
+        Ok(self.record_keys(result, &point.plan.base.recipients).await)
+    }
+
+    /// A drill needs only read access, so a store that refuses the record does not fail it.
+    async fn record_keys(&self, result: DrillResult, recipients: &[String]) -> Drilled {
+        let used = self.store.keys.identities.matching(recipients);
+        let decrypted_with: Vec<_> = used.into_iter().map(|recipient| drills::key_id(recipient)).collect();
+        let refusal = drills::record(&self.store, &decrypted_with).await.err();
+        let warnings = refusal.map(|error| {
+            format!("the drill could not record its key, so `backup save` may keep warning: {error}")
+        });
+        Drilled {
+            result,
+            decrypted: !decrypted_with.is_empty(),
+            decrypted_with,
+            warnings: Vec::from_iter(warnings),
+        }
     }
 
     /// Returns the digest of the restored keys, and the time until the member served them.
@@ -164,7 +201,7 @@ impl Drill<'_> {
 }
 
 /// Returns the cluster's digest at the point's revision, and whether it was recorded with the backup.
-async fn reference(member: &Member, point: &Point) -> Result<(KeyDigest, bool)> {
+async fn reference(member: &Member, point: &Point, identities: &Identities) -> Result<(KeyDigest, bool)> {
     if let Some(cause) = member.find_corruption().await? {
         return Err(Reason::ReferenceUnavailable
             .error(format!("cannot compare with the cluster because {cause}; repair the cluster")));
@@ -172,14 +209,14 @@ async fn reference(member: &Member, point: &Point) -> Result<(KeyDigest, bool)> 
     if let Some(digest) = digest::read(&member.client, point.plan.revision).await? {
         return Ok((digest, false));
     }
-    let recorded = point.recorded_digest(&member.timeline).ok_or_else(|| {
+    let recorded = point.recorded_digest(&member.timeline, identities)?.ok_or_else(|| {
         Reason::ReferenceUnavailable.error(format!(
             "cannot compare revision {}: the cluster has compacted it, and no backup recorded its digest; take a \
              backup and run the drill again",
             point.plan.revision
         ))
     })?;
-    Ok((recorded.clone(), true))
+    Ok((recorded, true))
 }
 
 fn compare(point: &Point, expected: &KeyDigest, restored: &RestoreResult, actual: &KeyDigest) -> Result<()> {

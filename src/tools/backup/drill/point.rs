@@ -13,7 +13,7 @@ use crate::history::Histories;
 use crate::history::identify::Source;
 use crate::layout::Timeline;
 use crate::restore::plan::{Choice, Plan};
-use crate::{Result, Selection};
+use crate::{Identities, Result, Selection, digest};
 
 /// How recent the latest point must be. A point that has the cluster's revision always is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,12 +62,16 @@ pub(super) fn may_appear(catalog: &Catalog, reason: Reason) -> bool {
 
 impl Point {
     /// Only an incarnation shows that the digest is from this cluster, and not from an earlier one with its ID.
-    pub(super) fn recorded_digest(&self, cluster: &Timeline) -> Option<&KeyDigest> {
+    pub(super) fn recorded_digest(
+        &self,
+        cluster: &Timeline,
+        identities: &Identities,
+    ) -> Result<Option<KeyDigest>> {
         let base = &self.plan.base;
         let applies = base.info.revision == self.plan.revision
             && !cluster.incarnation.is_empty()
             && base.timeline() == *cluster;
-        base.key_digest.as_ref().filter(|_| applies)
+        if applies { digest::recorded(base, identities) } else { Ok(None) }
     }
 }
 

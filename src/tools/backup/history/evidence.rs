@@ -3,15 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kvorum_core::types::Revision;
-use kvorum_proto::mvccpb::event::EventType;
-use kvorum_snapshot::StoredRecord;
-use prost::Message;
-
 use super::identify::{Candidate, Source};
-use super::samples::Sampler;
+use super::samples::sample_segment;
 use super::{Histories, History};
-use crate::archive::segment::{self, Segment};
+use crate::archive::segment::{self, Stored};
 use crate::catalog::{Backup, Catalog};
 use crate::layout::{Sample, Samples};
 use crate::snapshot_file::SnapshotFile;
@@ -54,26 +49,13 @@ async fn sample_archive(store: &Store, history: &History<'_>) -> Result<Vec<Samp
     let Some(span) = history.spans().pop() else { return Ok(Vec::new()) };
     let mut samples = Vec::new();
     for name in span.segments().iter().rev().filter(|name| !name.is_heartbeat()).take(SEGMENTS_SAMPLED) {
-        let segment = unless_damaged(segment::read(store, &span.chain.id, *name).await)?;
-        samples.extend(segment.iter().flat_map(sample_segment));
-    }
-    Ok(samples)
-}
-
-/// A put event has the same bytes as its record in a snapshot.
-fn sample_segment(segment: &Segment) -> Vec<Sample> {
-    let mut sampler = Sampler::new([]);
-    for record in &segment.records {
-        for (sub, event) in (0..).zip(&record.events).filter(|(_, event)| event.r#type() == EventType::Put) {
-            let Some(pair) = &event.kv else { continue };
-            let body = &pair.encode_to_vec();
-            sampler.visit(
-                StoredRecord { main: Revision(record.revision), sub, is_tombstone: false, body },
-                pair,
-            );
+        match unless_damaged(segment::read_stored(store, &span.chain.id, *name).await)? {
+            Some(Stored::Plain(segment)) => samples.extend(sample_segment(&segment, None)),
+            Some(Stored::Encrypted(envelope)) => samples.extend(envelope.samples),
+            None => {}
         }
     }
-    sampler.finish(0, 0).samples.records
+    Ok(samples)
 }
 
 /// A damaged object shows nothing, but one that is only unavailable might.

@@ -3,6 +3,9 @@
 //! It extends a history in the store if the cluster has the same identity, has not gone back in revision, and its
 //! samples agree. Otherwise it starts a new history. An equal identity is not enough: etcd has no random ID, and
 //! restored volumes bring theirs along.
+//!
+//! Samples with an unknown digest key cannot show that the contents agree. If all else fits, the backup starts a history
+//! that continues theirs. Retention then keeps the old one, which may be another cluster's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,6 +80,8 @@ pub(crate) struct Identity {
     pub history: String,
     pub continues: Vec<Ancestor>,
     pub distinct_from: Vec<String>,
+    /// The history is new, and the cluster could not be compared with one that may be its own.
+    pub digest_key_changed: bool,
 }
 
 /// A candidate whose samples do not differ.
@@ -86,6 +91,8 @@ struct Comparison<'a> {
     has_samples: bool,
     /// The snapshot has the last write of the candidate's backup.
     has_last: bool,
+    /// The digests of all samples were compared.
+    has_key: bool,
 }
 
 impl Source<'_> {
@@ -128,6 +135,7 @@ impl Source<'_> {
                 found,
                 has_samples,
                 has_last: scan.has_last_of(samples),
+                has_key: samples.records.iter().all(|sample| scan.has_key_of(sample)),
             })
         };
         let comparisons: Vec<_> = self.candidates(histories).into_iter().filter_map(compare).collect();
@@ -141,6 +149,11 @@ impl Source<'_> {
         }
         let replaced = self.replaced(histories, own, &direct, now);
         direct.extend(replaced);
+        let unproven =
+            comparisons.iter().filter(|other| own.is_none() && other.candidate.is_same && !other.has_key);
+        let digest_key_changed = unproven.clone().next().is_some();
+        let probable = unproven.filter(|other| self.fits(other, scan));
+        direct.extend(probable.map(|other| ancestor(other.candidate.history, 0, now)));
         let recovered = match own {
             Some(own) => histories.recovered_by(own),
             None => histories.ended_by_recovery(self.timeline, Timestamp::MAX),
@@ -163,7 +176,7 @@ impl Source<'_> {
                 .collect(),
         };
         let distinct_from = distinct_from.into_iter().take(RELATIVES_MAX).map(str::to_owned).collect();
-        Identity { history, continues, distinct_from }
+        Identity { history, continues, distinct_from, digest_key_changed }
     }
 
     /// Returns the histories that had succeeded the source of a restore, and had ended before that restore. These
@@ -192,12 +205,8 @@ impl Source<'_> {
     }
 
     fn choose_own<'a>(&self, comparisons: &[Comparison<'a>], scan: &Scan) -> Option<&'a History<'a>> {
-        // A bump beyond the history shows a restore that kept the cluster ID.
-        let is_own = |other: &&Comparison<'a>| {
-            let Candidate { history, is_same, .. } = other.candidate;
-            is_same && scan.bump_revision <= history.summary().revision && self.is_convinced_by(other)
-        };
-        let possible: Vec<_> = comparisons.iter().filter(is_own).collect();
+        let possible: Vec<_> =
+            comparisons.iter().filter(|other| other.has_key && self.fits(other, scan)).collect();
         // Two forks share their oldest records, so only a later one can lead back to the history that came first.
         let is_replaced = |first: &Comparison<'_>| {
             possible.iter().map(|later| later.candidate.history).any(|later| {
@@ -208,6 +217,12 @@ impl Source<'_> {
         let best = possible.iter().filter(|other| !is_replaced(other));
         let best = best.max_by_key(|other| (other.found, other.candidate.history.summary().revision));
         best.map(|best| best.candidate.history)
+    }
+
+    /// A bump beyond the history shows a restore that kept the cluster ID.
+    fn fits(&self, comparison: &Comparison<'_>, scan: &Scan) -> bool {
+        let Candidate { history, is_same, .. } = comparison.candidate;
+        is_same && scan.bump_revision <= history.summary().revision && self.is_convinced_by(comparison)
     }
 
     /// An equal incarnation is enough. Without one, a sample must agree if the history has any.

@@ -7,15 +7,24 @@
 //! - It has another record at a sample's revision, or none although it is not compacted there.
 //! - A sampled key has gone back, or has existed since before the sample but was created at another revision.
 //! - It has a live key from among the oldest puts that is not one of them.
+//!
+//! The samples of an encrypted object have keyed digests. Without their key, only their revisions and versions can be
+//! compared.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::{Buf, Bytes};
+use kvorum_core::types::Revision;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_proto::mvccpb::event::EventType;
 use kvorum_snapshot::StoredRecord;
+use prost::Message;
 
-use crate::layout::{AuthVersion, Sample, Samples, short_digest};
+use crate::Keys;
+use crate::archive::segment::Segment;
+use crate::encryption::DigestKey;
+use crate::layout::{AuthVersion, Sample, Samples, hex, short_digest};
 
 const OLDEST: usize = 16;
 const NEWEST: usize = 4;
@@ -31,6 +40,15 @@ struct KeyState {
     version: i64,
 }
 
+/// A record at the position of an expected sample.
+#[derive(Clone, Debug)]
+struct ScannedRecord {
+    /// One for each of the expected keys.
+    digests: Vec<String>,
+    create_revision: i64,
+    version: i64,
+}
+
 /// A put whose digests are not computed yet.
 #[derive(Default)]
 struct Put {
@@ -41,6 +59,10 @@ struct Put {
 
 pub(crate) struct Sampler {
     scan: Scan,
+    /// The key of the new samples.
+    digest_key: Option<DigestKey>,
+    /// The keys of the expected samples, as far as they are known. `None` stands for plain hashes.
+    expected_keys: Vec<Option<DigestKey>>,
     puts: usize,
     /// With each put's key, and the revision at which that changed next.
     oldest: Vec<(Sample, Bytes, Option<i64>)>,
@@ -62,8 +84,10 @@ pub(crate) struct Scan {
     compacted: i64,
     /// The oldest puts that the compaction leaves.
     oldest_live: Vec<Position>,
-    /// The digests at the positions that the caller asked for, and the state of the keys.
-    records: BTreeMap<Position, Option<String>>,
+    /// The ID of the digest key with which samples can be compared.
+    known_key: Option<String>,
+    /// The records at the positions that the caller asked for, and the state of the keys.
+    records: BTreeMap<Position, Option<ScannedRecord>>,
     keys: BTreeMap<u64, Option<KeyState>>,
 }
 
@@ -73,25 +97,50 @@ pub(crate) enum Match {
     Differs,
     /// The sampled keys are all gone, or there are none.
     Unknown,
-    /// A sampled key was created at the same revision in both.
+    /// A sampled key was created at the same revision in both. Or the digest key is unknown, and both have a put
+    /// with the same create revision and version.
     SameKey,
     /// Both have the same record at this revision.
     UpTo(i64),
 }
 
-fn hash_key(key: &[u8]) -> u64 {
-    digest(&SHA256, key).as_ref().get_u64()
+fn hash_key(key: &[u8], digest_key: Option<&DigestKey>) -> u64 {
+    match digest_key {
+        Some(digest_key) => digest_key.of_key(key).as_ref().get_u64(),
+        None => digest(&SHA256, key).as_ref().get_u64(),
+    }
 }
 
-fn sample((revision, sub_revision): Position, body: &[u8], pair: &KeyValue) -> Sample {
+fn hash_record(body: &[u8], digest_key: Option<&DigestKey>) -> String {
+    digest_key.map_or_else(|| short_digest(body), |key| hex(&key.of_record(body).as_ref()[..8]))
+}
+
+fn sample(position: Position, body: &[u8], pair: &KeyValue, digest_key: Option<&DigestKey>) -> Sample {
     Sample {
-        revision,
-        sub_revision,
-        digest: short_digest(body),
-        key: format!("{:016x}", hash_key(&pair.key)),
+        revision: position.0,
+        sub_revision: position.1,
+        digest: hash_record(body, digest_key),
+        key: format!("{:016x}", hash_key(&pair.key, digest_key)),
         create_revision: pair.create_revision,
         version: pair.version,
+        digest_key: digest_key.map(|key| key.id().to_owned()).unwrap_or_default(),
     }
+}
+
+/// A put event has the same bytes as its record in a snapshot.
+pub(crate) fn sample_segment(segment: &Segment, digest_key: Option<&DigestKey>) -> Vec<Sample> {
+    let mut sampler = Sampler { digest_key: digest_key.cloned(), ..Sampler::new([], &Keys::default()) };
+    for record in &segment.records {
+        for (sub, event) in (0..).zip(&record.events).filter(|(_, event)| event.r#type() == EventType::Put) {
+            let Some(pair) = &event.kv else { continue };
+            let body = &pair.encode_to_vec();
+            sampler.visit(
+                StoredRecord { main: Revision(record.revision), sub, is_tombstone: false, body },
+                pair,
+            );
+        }
+    }
+    sampler.finish(0, 0).samples.records
 }
 
 impl Sample {
@@ -105,13 +154,31 @@ impl Sample {
 }
 
 impl Sampler {
-    pub(crate) fn new<'a>(expected: impl IntoIterator<Item = &'a Samples>) -> Self {
-        let mut scan = Scan::default();
+    /// The new samples are keyed if `keys` encrypt.
+    pub(crate) fn new<'a>(expected: impl IntoIterator<Item = &'a Samples>, keys: &Keys) -> Self {
+        let mut scan =
+            Scan { known_key: keys.digest_key().map(|key| key.id().to_owned()), ..Scan::default() };
+        let mut expected_keys = BTreeMap::new();
         for sample in expected.into_iter().flat_map(|samples| &samples.records) {
             scan.records.insert(sample.position(), None);
-            scan.keys.insert(sample.key_hash(), None);
+            if scan.has_key_of(sample) {
+                scan.keys.insert(sample.key_hash(), None);
+                expected_keys.insert(
+                    &sample.digest_key,
+                    keys.digest_key().filter(|key| key.id() == sample.digest_key),
+                );
+            }
         }
-        Self { scan, puts: 0, oldest: Vec::new(), spread: Vec::new(), stride: 1, newest: VecDeque::new() }
+        Self {
+            scan,
+            digest_key: keys.encryptor().map(|encryptor| encryptor.digest_key.clone()),
+            expected_keys: expected_keys.into_values().map(Option::<&DigestKey>::cloned).collect(),
+            puts: 0,
+            oldest: Vec::new(),
+            spread: Vec::new(),
+            stride: 1,
+            newest: VecDeque::new(),
+        }
     }
 
     /// `pair` is the decoded body. Its value is not needed.
@@ -121,14 +188,16 @@ impl Sampler {
             self.scan.bump_revision = revision;
             return;
         }
-        if let Some(digest) = self.scan.records.get_mut(&position) {
-            *digest = Some(short_digest(record.body));
+        let KeyValue { create_revision, version, .. } = *pair;
+        if let Some(scanned) = self.scan.records.get_mut(&position) {
+            let digests =
+                self.expected_keys.iter().map(|key| hash_record(record.body, key.as_ref())).collect();
+            *scanned = Some(ScannedRecord { digests, create_revision, version });
         }
-        if !self.scan.keys.is_empty()
-            && let Some(state) = self.scan.keys.get_mut(&hash_key(&pair.key))
-        {
-            *state =
-                Some(KeyState { revision, create_revision: pair.create_revision, version: pair.version });
+        for key in &self.expected_keys {
+            if let Some(state) = self.scan.keys.get_mut(&hash_key(&pair.key, key.as_ref())) {
+                *state = Some(KeyState { revision, create_revision, version });
+            }
         }
         for (_, _, next) in self.oldest.iter_mut().filter(|(_, key, _)| *key == pair.key) {
             next.get_or_insert(revision);
@@ -140,11 +209,12 @@ impl Sampler {
     }
 
     fn add_put(&mut self, position: Position, body: &[u8], pair: &KeyValue) {
+        let digest_key = self.digest_key.as_ref();
         if self.puts < OLDEST {
-            self.oldest.push((sample(position, body, pair), pair.key.clone(), None));
+            self.oldest.push((sample(position, body, pair, digest_key), pair.key.clone(), None));
         }
         if self.puts.is_multiple_of(self.stride) {
-            self.spread.push(sample(position, body, pair));
+            self.spread.push(sample(position, body, pair, digest_key));
         }
         if self.spread.len() > SPREAD_MAX {
             self.spread = self.spread.drain(..).step_by(2).collect();
@@ -165,7 +235,10 @@ impl Sampler {
         let complete_through = last_oldest.map_or(revision, |(sample, ..)| sample.revision - 1);
 
         let oldest = self.oldest.into_iter().map(|(sample, ..)| sample);
-        let newest = self.newest.iter().map(|put| sample(put.position, &put.body, &put.pair));
+        let newest = self
+            .newest
+            .iter()
+            .map(|put| sample(put.position, &put.body, &put.pair, self.digest_key.as_ref()));
         let mut records: Vec<_> = oldest.chain(self.spread).chain(newest).collect();
         records.sort_by_key(Sample::position);
         records.dedup();
@@ -190,12 +263,27 @@ impl Scan {
 
     /// Returns whether the snapshot shows the last put of the samples, or at least its key.
     pub(crate) fn has_last_of(&self, samples: &Samples) -> bool {
-        samples.records.last().is_some_and(|sample| self.compare_one(sample) > Match::Unknown)
+        let last = samples.records.last().filter(|sample| self.has_key_of(sample));
+        last.is_some_and(|sample| self.compare_one(sample) > Match::Unknown)
+    }
+
+    /// Returns whether the sample's digests can be compared.
+    pub(crate) fn has_key_of(&self, sample: &Sample) -> bool {
+        sample.digest_key.is_empty() || self.known_key.as_ref() == Some(&sample.digest_key)
     }
 
     fn compare_one(&self, sample: &Sample) -> Match {
         match self.records.get(&sample.position()) {
-            Some(Some(digest)) if *digest == sample.digest => return Match::UpTo(sample.revision),
+            Some(Some(record)) if record.digests.contains(&sample.digest) => {
+                return Match::UpTo(sample.revision);
+            }
+            Some(Some(record))
+                if !self.has_key_of(sample)
+                    && (record.create_revision, record.version)
+                        == (sample.create_revision, sample.version) =>
+            {
+                return Match::SameKey;
+            }
             Some(Some(_)) => return Match::Differs,
             Some(None) if sample.revision > self.compacted => return Match::Differs,
             _ => {}
@@ -214,13 +302,15 @@ impl Scan {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_core::types::Revision;
-    use prost::Message;
-
     use super::*;
+    use crate::encryption::tests::keys;
+
+    fn scan(history: &str, expected: &Samples) -> Scan {
+        scan_with(history, expected, &Keys::default())
+    }
 
     /// Scans a history whose revisions from 2 on put these keys. A capital letter deletes its key, and `|` compacts.
-    fn scan(history: &str, expected: &Samples) -> Scan {
+    fn scan_with(history: &str, expected: &Samples, keys: &Keys) -> Scan {
         let compacted = history.find('|').map_or(-1, |index| index as i64 + 1);
         let (mut live, mut records) = (BTreeMap::<u8, KeyValue>::new(), Vec::new());
         for (revision, letter) in (2..).zip(history.bytes().filter(|letter| *letter != b'|')) {
@@ -235,7 +325,7 @@ mod tests {
             records.retain(|(_, old): &(i64, KeyValue)| revision > compacted || old.key != pair.key);
             records.extend((letter == key || revision > compacted).then_some((revision, pair)));
         }
-        let mut sampler = Sampler::new([expected]);
+        let mut sampler = Sampler::new([expected], keys);
         for (revision, pair) in &records {
             let body = &pair.encode_to_vec();
             sampler.visit(
@@ -274,6 +364,26 @@ mod tests {
         assert_eq!(compare("aba", "axxx|"), Match::Differs, "a has gone back");
         assert_eq!(compare("ab", "baba|"), Match::Differs, "the keys were created at other revisions");
         assert_eq!(compare("aaa|", "xyyy|"), Match::Differs, "the earlier snapshot would have had x");
+    }
+
+    #[test]
+    fn keyed_samples_show_as_much_as_plain_ones_but_only_with_their_key() {
+        let (plain, own, other) = (Keys::default(), keys(), keys());
+        let compare_with = |earlier, later, first, second| {
+            let samples = scan_with(earlier, &Samples::default(), first).samples;
+            let scan = scan_with(later, &samples, second);
+            (scan.compare(&samples), scan.has_last_of(&samples))
+        };
+        for later in ["abcd", "abcabc|", "abcABCd|", "abxd", "baca|", "abb"] {
+            let expected = compare_with("abc", later, &plain, &plain);
+            assert_eq!(compare_with("abc", later, &own, &own), expected, "{later}");
+            assert_eq!(compare_with("abc", later, &plain, &own), expected, "{later}");
+        }
+        for reader in [&plain, &other] {
+            assert_eq!(compare_with("abc", "abcd", &own, reader), (Match::SameKey, false));
+            assert_eq!(compare_with("abc", "xyzd", &own, reader), (Match::SameKey, false));
+            assert_eq!(compare_with("abc", "abbd", &own, reader), (Match::Differs, false));
+        }
     }
 
     #[test]

@@ -30,7 +30,7 @@ use crate::history::label::Label;
 use crate::layout::{AuthVersion, short_digest};
 use crate::load::{self, LoadError, Promotion};
 use crate::snapshot_file::SnapshotFile;
-use crate::{Progress, Result, Store, StoreConfig};
+use crate::{Identities, Progress, Result, Store, StoreConfig};
 
 pub struct RestoreOptions {
     pub source: RestoreSource,
@@ -50,6 +50,8 @@ pub enum RestoreSource {
         store: Option<StoreConfig>,
         path: String,
         checksum: Checksum,
+        /// Decrypt a local file. A store has its own.
+        identities: Identities,
     },
 }
 
@@ -98,8 +100,8 @@ pub async fn restore(
     options.bump.check_clock(restore.start_time)?;
     match &options.source {
         RestoreSource::Backups { store, selection } => restore.import_backup(&store.open()?, selection).await,
-        RestoreSource::Snapshot { store, path, checksum } => {
-            restore.import_snapshot(store.as_ref(), path, *checksum).await
+        RestoreSource::Snapshot { store, path, checksum, identities } => {
+            restore.import_snapshot(store.as_ref(), path, *checksum, identities).await
         }
     }
 }
@@ -203,11 +205,12 @@ impl Restore<'_> {
         store: Option<&StoreConfig>,
         path: &str,
         checksum: Checksum,
+        identities: &Identities,
     ) -> Result<RestoreResult> {
         let (scratch, progress) = (&self.options.scratch_dir, self.progress);
         let (file, modified) = match store {
             Some(store) => SnapshotFile::from_object(&store.open()?, path, scratch, progress).await?,
-            None => SnapshotFile::from_file(path, scratch, progress).await?,
+            None => SnapshotFile::from_file(path, identities, scratch, progress).await?,
         };
         let input = Input { file, name: path, checksum, archive: None, progress };
         let survey = self.survey(&input).await?;

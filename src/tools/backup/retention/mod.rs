@@ -121,7 +121,7 @@ async fn mark_if_damaged(
     manifest: &Manifest,
     scratch: &Path,
 ) -> Result<()> {
-    match SnapshotFile::scan_backup(store, manifest, None, scratch, &crate::silent()).await {
+    match SnapshotFile::check_backup(store, manifest, scratch, &crate::silent()).await {
         Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
             return Err(error);
         }
@@ -129,7 +129,7 @@ async fn mark_if_damaged(
             let damaged = catalog.backups.iter_mut().filter(|backup| backup.manifest == *manifest);
             damaged.for_each(|backup| backup.intact = false);
         }
-        Ok(_) => {}
+        Ok(()) => {}
     }
     Ok(())
 }

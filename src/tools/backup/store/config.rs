@@ -22,7 +22,7 @@ use super::backend::{Backend, Quirks};
 use super::error::{describe, is_out_of_space};
 use super::http::Connector;
 use super::{Store, retry};
-use crate::Result;
+use crate::{Keys, Result};
 
 /// The library reads this file only once. It rereads the token files of AWS and Azure by itself.
 const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
@@ -42,6 +42,7 @@ pub struct StoreConfig {
     /// How long a request may make no progress, and how long other failures are retried.
     pub timeout: Duration,
     pub environment: BTreeMap<String, String>,
+    pub keys: Keys,
 }
 
 impl StoreConfig {
@@ -81,7 +82,8 @@ impl StoreConfig {
                 ))
             })?;
         let root = (self.url.provider == Provider::File).then(|| self.directory());
-        Ok(Store { url: self.url.clone(), backend, root, lists_in_order: self.lists_in_order(), secrets })
+        let (url, keys) = (self.url.clone(), self.keys.clone());
+        Ok(Store { url, keys, backend, root, lists_in_order: self.lists_in_order(), secrets })
     }
 
     fn directory(&self) -> PathBuf {
@@ -301,6 +303,7 @@ pub(super) mod tests {
 
     pub(in crate::store) fn config(url: &str, variables: &[(&str, &str)]) -> StoreConfig {
         StoreConfig {
+            keys: Keys::default(),
             url: url.parse().unwrap(),
             endpoint: Some("http://localhost:1/".to_owned()),
             region: None,

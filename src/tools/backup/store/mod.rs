@@ -24,11 +24,13 @@ use backend::Backend;
 pub use config::StoreConfig;
 use directory::local_error;
 
-use crate::Result;
 use crate::load::blocking;
+use crate::{Keys, Result};
 
 pub struct Store {
     pub(crate) url: StoreUrl,
+    /// The methods of the store transfer bytes as they are. The readers and writers of each format apply these keys.
+    pub(crate) keys: Keys,
     backend: Backend,
     /// The location of a directory store.
     root: Option<PathBuf>,

@@ -3,7 +3,7 @@
 mod options;
 mod output;
 
-use kvorum_backup::{Archiver, DeleteOptions, Monitor, PruneOptions};
+use kvorum_backup::{ArchiveEvent, Archiver, DeleteOptions, Monitor, PruneOptions};
 use kvorum_client::Client;
 use kvorum_core::transfer::TransferError;
 use serde::Serialize;
@@ -18,9 +18,11 @@ pub(super) async fn save(session: Session) -> Result<(), Failure> {
     run(session, 0, output::saved, async |session| {
         let (client, flags) = (client(session)?, &session.flags);
         let request = options::save(flags)?;
-        let store = options::store(flags)?;
+        let (store, warning) = options::store_for_writing(flags)?;
+        output::warn(warning.as_slice());
         let store = if request.adopt { store.open()? } else { store.create()? };
-        kvorum_backup::save(&client, &store, request, &progress()).await
+        let saved = kvorum_backup::save(&client, &store, request, &progress()).await;
+        saved.inspect(|saved| output::warn(&saved.warnings))
     })
     .await
 }
@@ -113,7 +115,8 @@ pub(super) async fn restore(session: Session) -> Result<(), Failure> {
 pub(super) async fn drill(session: Session) -> Result<(), Failure> {
     run(session, 0, output::drilled, async |session| {
         let client = client(session)?;
-        kvorum_backup::drill(&client, &options::drill(&session.flags)?, &progress()).await
+        let drilled = kvorum_backup::drill(&client, &options::drill(&session.flags)?, &progress()).await;
+        drilled.inspect(|drilled| output::warn(&drilled.warnings))
     })
     .await
 }
@@ -125,17 +128,21 @@ pub(super) async fn archive(mut session: Session) -> Result<(), Failure> {
         let (client, flags) = (client(&mut session)?, &session.flags);
         options::check_args(flags, 0)?;
         let monitor = Monitor::new(output::log_archive_event);
+        let (store, warning) = options::store_for_writing(flags)?;
+        warning.iter().for_each(|warning| output::log_archive_event(ArchiveEvent::Warning(warning)));
+        let encrypted = store.keys.encrypts();
         let archiver = Archiver {
             client,
             schedule: options::required_schedule(flags)?,
             flush_interval: options::flush_interval(flags)?,
-            store: options::store(flags)?.create()?,
+            store: store.create()?,
             scratch_dir: options::scratch_dir(flags),
             monitor: monitor.clone(),
         };
-        transfer::serve_status(flags.text("status-listen"), move || monitor.status()).await?;
+        let status = move || output::Archiving { status: monitor.status(), encrypted };
+        transfer::serve_status(flags.text("status-listen"), status.clone()).await?;
         archiver.run(interrupt.wait()).await?;
-        Ok(archiver.monitor.status())
+        Ok(status())
     };
     let result = work.await;
     transfer::report(session.given("result-file"), result).map(drop)

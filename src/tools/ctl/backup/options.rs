@@ -1,12 +1,12 @@
 //! Validates the flags of the `backup` commands.
 
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kvorum_backup::{
-    Bump, DrillOptions, Freshness, RestoreOptions, RestoreSource, Retention, SaveOptions, Selection,
-    StoreConfig, Target,
+    Bump, DrillOptions, Freshness, Identities, Keys, RestoreOptions, RestoreSource, Retention, SaveOptions,
+    Selection, StoreConfig, Target,
 };
 use kvorum_core::transfer::{FailureReason, TransferError, check_name, check_object_path};
 use kvorum_snapshot::Checksum;
@@ -48,7 +48,26 @@ pub(super) fn store(flags: &Flags) -> Result<StoreConfig> {
         environment: variables
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
             .collect(),
+        keys: Keys::for_reading(identities(flags)?),
     })
+}
+
+fn identities(flags: &Flags) -> Result<Identities> {
+    Identities::read(flags.list("identity-file"))
+}
+
+/// Returns the store of a command that writes, and a warning about its keys.
+pub(super) fn store_for_writing(flags: &Flags) -> Result<(StoreConfig, Option<String>)> {
+    // An unset shell variable must not turn encryption off.
+    if flags.changed("encrypt-to") && flags.list("encrypt-to").is_empty() {
+        return Err(invalid(
+            "--encrypt-to is empty; set an age public key, or remove the flag to store plaintext",
+        ));
+    }
+    let (config, digest_key_file) = (store(flags)?, flags.changed("digest-key-file"));
+    let digest_key_file = digest_key_file.then(|| Path::new(flags.text("digest-key-file")));
+    let (keys, warning) = Keys::for_writing(flags.list("encrypt-to"), digest_key_file)?;
+    Ok((StoreConfig { keys, ..config }, warning))
 }
 
 /// An empty value is an error, so that an unset shell variable does not select the default.
@@ -188,8 +207,11 @@ fn restore_source(flags: &Flags) -> Result<RestoreSource> {
         check_object_path(&path)
             .map_err(|problem| invalid(format!("--snapshot is relative to --store: {problem}")))?;
     }
+    // The file may be a pipe, which can be read only once.
+    let identities = if store.is_some() { Identities::default() } else { identities(flags)? };
     Ok(RestoreSource::Snapshot {
         store,
+        identities,
         path,
         checksum: if skips_hash { Checksum::Ignore } else { Checksum::Require },
     })

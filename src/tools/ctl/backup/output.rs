@@ -5,10 +5,11 @@ use std::sync::Arc;
 use indicatif::DecimalBytes;
 use jiff::Timestamp;
 use kvorum_backup::{
-    ArchiveEvent, ListedBackup, ListedHistory, ListedWindow, Listing, Progress, Verification,
+    ArchiveEvent, Drilled, ListedBackup, ListedHistory, ListedWindow, Listing, Progress, Saved, Verification,
 };
 use kvorum_core::transfer::{
-    BackupInfo, DrillResult, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult, UnrelatedHistories,
+    ArchiveStatus, BackupInfo, DrillResult, Gap, HistorySummary, PruneResult, RestoreResult, SaveResult,
+    UnrelatedHistories,
 };
 
 use crate::globals::log_line;
@@ -40,6 +41,14 @@ impl Pruned {
     }
 }
 
+#[derive(serde::Serialize)]
+pub(super) struct Archiving {
+    #[serde(flatten)]
+    pub status: ArchiveStatus,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
+}
+
 pub(super) fn progress() -> Progress {
     let bar = progress_bar("Connecting", Unit::Steps);
     Arc::new(move |stage, done, total| {
@@ -52,7 +61,8 @@ pub(super) fn progress() -> Progress {
     })
 }
 
-pub(super) fn saved(SaveResult { backup, pruned, prune_error, unrelated, adopted }: &SaveResult) -> String {
+pub(super) fn saved(Saved { result, encrypted, .. }: &Saved) -> String {
+    let SaveResult { backup, pruned, prune_error, unrelated, adopted } = result;
     let verb = match (adopted, &backup.suspect) {
         (true, _) => "Adopted existing",
         (false, Some(_)) => "Saved suspect",
@@ -60,6 +70,10 @@ pub(super) fn saved(SaveResult { backup, pruned, prune_error, unrelated, adopted
     };
     let size = DecimalBytes(backup.size_bytes);
     let mut text = format!("{verb} backup {} (revision {}, {size})\n", backup.name, backup.revision);
+    if *encrypted {
+        text +=
+            "It is encrypted. Its contents were checked before encryption, and its ciphertext in the store\n";
+    }
     text += &suspect_warning(backup);
     text.extend(pruned.iter().map(|result| prune_counts(result, "deleted")));
     text.extend(prune_error.iter().map(|error| format!("Warning: retention failed: {error}\n")));
@@ -105,13 +119,15 @@ pub(super) fn warn(warnings: &[String]) {
 }
 
 pub(super) fn verified(
-    Verification { backup, segments, revision, store_bytes, .. }: &Verification,
+    Verification { backup, segments, revision, store_bytes, ciphertext_only, .. }: &Verification,
 ) -> String {
-    let text = match segments {
-        0 => format!("Verified backup {} (revision {revision})\n", backup.name),
-        _ => format!("Verified backup {} and the archive up to revision {revision}\n", backup.name),
+    let verb = if *ciphertext_only { "Verified only the ciphertext of" } else { "Verified" };
+    let mut text = match segments {
+        0 => format!("{verb} backup {} (revision {revision})\n", backup.name),
+        _ => format!("{verb} backup {} and the archive up to revision {revision}\n", backup.name),
     };
-    text + &format!("A restore needs a space quota of {store_bytes} bytes\n") + &suspect_warning(backup)
+    text.extend(store_bytes.map(|bytes| format!("A restore needs a space quota of {bytes} bytes\n")));
+    text + &suspect_warning(backup)
 }
 
 pub(super) fn fetched(backup: &BackupInfo) -> String {
@@ -134,13 +150,14 @@ pub(super) fn restored(result: &RestoreResult) -> String {
     )
 }
 
-pub(super) fn drilled(result: &DrillResult) -> String {
+pub(super) fn drilled(Drilled { result, decrypted, .. }: &Drilled) -> String {
     let DrillResult { backup, revision, time, cluster_revision, digest, segments, .. } = result;
     let seconds = result.restore_milliseconds as f64 / 1000.0;
     let reference =
         if result.recorded_reference { "recorded with the backup" } else { "read from the cluster" };
+    let kind = if *decrypted { "encrypted backup" } else { "backup" };
     format!(
-        "Drill passed: restored revision {revision} of {time:.0} from backup {backup} in {seconds:.1}s\n\
+        "Drill passed: restored revision {revision} of {time:.0} from {kind} {backup} in {seconds:.1}s\n\
          Its {} keys match the digest {:.16}, {reference}\n\
          The cluster is at revision {cluster_revision}. Archive segments read: {segments}\n",
         digest.keys, digest.sha256
@@ -148,8 +165,12 @@ pub(super) fn drilled(result: &DrillResult) -> String {
 }
 
 pub(super) fn listing(listing: &Listing) -> String {
-    let backups: Vec<_> = listing.backups.iter().map(backup_row).collect();
-    let header = ["NAME", "TIME", "REVISION", "SIZE", "SCHEDULE", "CLUSTER ID", "HISTORY"];
+    let shows_keys = listing.backups.iter().any(|backup| !backup.recipients.is_empty());
+    let row =
+        |backup| backup_row(backup).into_iter().chain(shows_keys.then(|| recipients_cell(backup))).collect();
+    let backups: Vec<Vec<_>> = listing.backups.iter().map(row).collect();
+    let mut header = vec!["NAME", "TIME", "REVISION", "SIZE", "SCHEDULE", "CLUSTER ID", "HISTORY"];
+    header.extend(shows_keys.then_some("ENCRYPTED TO"));
     let mut text = lossy(&table::draw(&header, &backups));
     let mut add_table = |header: &[&str], rows: Vec<Vec<String>>| {
         text.extend((!rows.is_empty()).then(|| lossy(&table::draw(header, &rows))));
@@ -175,7 +196,13 @@ pub(super) fn listing(listing: &Listing) -> String {
     text
 }
 
-fn backup_row(ListedBackup { info, intact }: &ListedBackup) -> Vec<String> {
+/// Shows the start of each key. `-w json` has the whole.
+fn recipients_cell(backup: &ListedBackup) -> String {
+    let starts = backup.recipients.iter().map(|recipient| format!("{:.14}...", printable(recipient)));
+    starts.collect::<Vec<_>>().join(",")
+}
+
+fn backup_row(ListedBackup { info, intact, .. }: &ListedBackup) -> Vec<String> {
     vec![
         info.name.clone(),
         format!("{:.0}", info.time),
@@ -232,6 +259,7 @@ pub(super) fn log_archive_event(event: ArchiveEvent<'_>) {
         ArchiveEvent::BaseSaved(BackupInfo { name, revision, .. }) => {
             log_line("info", "saved base backup", &[("name", name), ("revision", &revision.to_string())])
         }
+        ArchiveEvent::Warning(warning) => log_line("warn", warning, &[]),
         ArchiveEvent::GapRecorded(gap) => log_line(
             "warn",
             "fell behind; times in this period may not be restorable",

@@ -2,7 +2,7 @@
 
 use clap::Arg;
 
-use super::flags::{duration, int, path, switch, text};
+use super::flags::{duration, int, list, path, switch, text};
 use super::{Command, group, online};
 use crate::backup;
 
@@ -20,7 +20,8 @@ pub(super) fn command() -> Command {
                 text("schedule", "", "Schedule that owns the backup. A backup without one is never pruned"),
                 switch("adopt", "Verify and return the existing backup of this --name, and take none"),
             ])
-            .flags(retention_flags()),
+            .flags(retention_flags())
+            .flags(encryption_flags()),
         online("list", "Lists the backups, recoverable windows and histories", backup::list)
             .flags(scope_flags()),
         online("verify [NAME]", "Checks all data that a restore would read", backup::verify)
@@ -57,14 +58,14 @@ pub(super) fn command() -> Command {
                 duration("flush-interval", 5, "Time between uploads, from 100ms to 1h"),
                 text("status-listen", "", "IP address and port on which to serve /status"),
             ],
-        ),
+        ).flags(encryption_flags()),
         online("restore", "Restores into a new cluster that runs with --kvorum-standby", backup::restore)
             .flags([
                 text("backup", "", "Name of the backup (default: the latest recoverable point)"),
                 path(
                     "snapshot",
                     "",
-                    "Any etcd snapshot, plain, zstd or gzip: a path in --store, or else a file",
+                    "Any etcd snapshot, plain, zstd, gzip or age: a path in --store, or else a file",
                 ),
                 switch("skip-hash-check", "Accept a --snapshot without a valid checksum"),
                 int(
@@ -134,8 +135,27 @@ fn store_flags() -> Vec<Arg> {
         ),
         text("sse", "", "S3 server-side encryption: AES256, aws:kms or aws:kms:dsse"),
         text("sse-kms-key-id", "", "KMS key for --sse=aws:kms or aws:kms:dsse"),
+        list(
+            "identity-file",
+            "",
+            "File with private keys from age-keygen, to read encrypted data; can be repeated",
+        )
+        .value_name("PATH")
+        .value_hint(clap::ValueHint::FilePath),
         path("scratch-dir", "", "Directory for the uncompressed snapshot (default: $TMPDIR or /tmp)"),
         path("result-file", "", "Write the result or the failure to this file as JSON"),
+    ]
+}
+
+fn encryption_flags() -> [Arg; 2] {
+    [
+        list("encrypt-to", "", "Encrypt to this age public key; can be repeated").value_name("RECIPIENT"),
+        path(
+            "digest-key-file",
+            "",
+            "Secret with which writers recognize the cluster in encrypted backups; restores do not need it \
+             (default: ~/.local/state/kvorum/digest-key, created on first use)",
+        ),
     ]
 }
 
