@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tools that the tests need, into $KVORUM_TOOLS (default ~/.cache/kvorum-tools).
 #
-#   install.sh etcd         etcd 3.7 and 3.5, x509-chains, and discovery.etcd.io if apt has it
+#   install.sh etcd         etcd 3.7 and 3.5, x509-chains, age, zstd, and discovery.etcd.io if apt has it
 #   install.sh kube         Kubernetes, CoreDNS, Helm 3 and 4, and Debian's container packages (needs root)
 #   install.sh all          both of the above, SeaweedFS and Prometheus (the default)
 #   install.sh stores       SeaweedFS for S3, and Azurite for Azure (needs root if npm or curl is missing)
@@ -15,6 +15,7 @@
 #   install.sh publish      the same, and cosign
 #   install.sh dist         all three of the above, docker-registry and socat (needs root if a Debian package is missing)
 #   install.sh qemu         QEMU's user-mode emulator (needs root if it is missing)
+#   install.sh age          age and zstd (needs root if zstd is missing)
 #   install.sh kubeadm      kubeadm
 #   install.sh lint         shellcheck, cargo-deny and actionlint
 #   install.sh mdbook       mdbook
@@ -45,7 +46,7 @@ main() {
   case $wanted in
     etcd | kube | all | stores | helm | lint | mutants | faults | conformance | examples | patroni) ;;
     benchmark | perf | cert-manager | prometheus | go | kvorum-0.[1-3] | publish) ;;
-    mdbook | browser) ;;
+    mdbook | browser | age) ;;
     kube-clients | switch | fleet | push | dist | convert | packages | qemu | kubeadm) ;;
     *) fail "unknown tool set '$wanted': the sets are listed at the top of $0" ;;
   esac
@@ -59,6 +60,7 @@ main() {
 
   case $wanted in etcd | all) command -v curl >/dev/null || apt_install curl ;; esac
   case $wanted in etcd | all) install_parts etcd etcd-3.5 x509-chains; install_optional discovery ;; esac
+  case $wanted in etcd | all | age) need_programs zstd; install_go_program age ;; esac
   case $wanted in kube | all) install_packages; install_parts kube addons; install_go_program helm3 ;; esac
   case $wanted in
     all) install_go_program seaweedfs; install_parts prometheus ;;

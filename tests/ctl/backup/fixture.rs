@@ -1,6 +1,6 @@
 //! Runs `kvorumctl backup` against one store, and reads its result files and status.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use kvorum::client::{Client, User};
@@ -74,6 +74,7 @@ impl<'a> Store<'a> {
             .args(&self.flags)
             .args(line.split(' '))
             .env_clear()
+            .env("HOME", self.bench.folder().join("home"))
             .envs(self.environment.clone());
         command.current_dir(self.bench.folder()).stdin(Stdio::null()).kill_on_drop(true);
         command
@@ -128,10 +129,16 @@ impl<'a> Store<'a> {
     }
 
     pub(super) fn archive(&self, interval: &str) -> Archiver {
+        self.archive_with(interval, "")
+    }
+
+    /// Each of `flags` follows a space.
+    pub(super) fn archive_with(&self, interval: &str, flags: &str) -> Archiver {
         let address = Address::claim();
         let listen = address.client_url().replace("http://", "");
         let log = std::fs::File::create(self.bench.log_file("archiver")).unwrap();
-        let line = format!("archive --schedule=s --flush-interval={interval} --status-listen={listen}");
+        let line =
+            format!("archive --schedule=s --flush-interval={interval} --status-listen={listen}{flags}");
         Archiver { process: self.command(&line).stderr(log).spawn().unwrap(), address }
     }
 }
@@ -280,6 +287,14 @@ pub(super) async fn keys_as_root(member: &Member) -> Vec<KeyValue> {
 
 pub(super) async fn compact(member: &Member, revision: i64) {
     member.client().compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
+}
+
+pub(super) fn all_files(directory: &Path) -> Vec<PathBuf> {
+    let paths = directory.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> =
+        paths.flat_map(|path| if path.is_dir() { all_files(&path) } else { vec![path] }).collect();
+    files.sort();
+    files
 }
 
 /// Runs another program in the test's directory, and returns its output.

@@ -4,10 +4,12 @@
 //! Every restore must equal the record or be refused. It must succeed if no object was deleted and the request is
 //! unambiguous. It gets the quota that `verify` states, has the newest stored users or warns, and repeats no revision.
 //!
+//! Half of the schedules encrypt. They rotate keys and turn encryption off and on, while archivers keep running with
+//! the old keys. Writers and retention get no private key, restores get no digest key, and a wrong key is refused.
+//!
 //! `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -20,9 +22,10 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::fixture::{
-    AS_ROOT, Archiver, ENABLE_AUTH, Store, administer, all_keys, delete, keys_as_root, put_with, recreate,
-    root, source, standby, standby_with_quota, warnings,
+    AS_ROOT, Archiver, ENABLE_AUTH, Store, administer, all_files, all_keys, delete, keys_as_root, put_with,
+    recreate, root, source, standby, standby_with_quota, warnings,
 };
+use super::keyring::{ALL_KEYS, encrypt_to, generate};
 use crate::common::bench::{Bench, Turn, our_story};
 use crate::common::member::Member;
 
@@ -95,6 +98,10 @@ struct Model<'a> {
     records: Vec<Record>,
     is_intact: bool,
     has_wrong_clock: bool,
+    /// Every public key so far. Empty in a schedule that does not encrypt.
+    recipients: Vec<String>,
+    /// The flags of the writers that start from now on.
+    encryption: String,
     log: Vec<String>,
 }
 
@@ -137,8 +144,15 @@ impl<'a> Model<'a> {
             records: Vec::new(),
             is_intact: true,
             has_wrong_clock: false,
+            recipients: Vec::new(),
+            encryption: String::new(),
             log: vec![format!("KVORUM_SEED={seed}")],
         };
+        // The wrong key is among all keys too, so that their file exists in every schedule.
+        generate(bench, "wrong").await;
+        if seed % 4 >= 2 {
+            model.rotate_key().await;
+        }
         model.switch_to(source(bench).await, 1, None).await;
         model
     }
@@ -146,10 +160,13 @@ impl<'a> Model<'a> {
     async fn run(mut self) {
         self.save().await;
         if self.random.random_bool(0.7) {
-            self.archivers.push(self.store.archive("100ms"));
+            self.start_archiver();
             self.settle(0).await;
         }
         for index in 1..=STEPS {
+            if !self.recipients.is_empty() && self.random.random_bool(0.2) {
+                self.change_encryption().await;
+            }
             let (step, _) = *WEIGHTS.choose_weighted(&mut self.random, |(_, weight)| *weight).unwrap();
             self.log.push(format!("{step:?}"));
             match step {
@@ -158,9 +175,7 @@ impl<'a> Model<'a> {
                 Step::Save => drop(self.save().await),
                 Step::SaveWithWrongClock => self.save_with_wrong_clock().await,
                 Step::Prune => self.prune().await,
-                Step::StartArchiver if self.archivers.len() < 2 => {
-                    self.archivers.push(self.store.archive("100ms"))
-                }
+                Step::StartArchiver if self.archivers.len() < 2 => self.start_archiver(),
                 Step::KillArchiver => drop(self.archivers.pop()),
                 Step::StallArchiver => self.stall().await,
                 Step::Recreate if self.records.len() < CLUSTERS_MAX => self.recreate().await,
@@ -183,6 +198,35 @@ impl<'a> Model<'a> {
         self.member.as_ref().unwrap()
     }
 
+    /// Has the digest key, and no private key.
+    fn writer(&self) -> Store<'a> {
+        Store::directory(self.store.bench).at(self.member()).with_flag(AS_ROOT).on_machine("writer")
+    }
+
+    fn start_archiver(&mut self) {
+        self.archivers.push(self.writer().archive_with("100ms", &self.encryption));
+    }
+
+    /// Encrypts to a new key, and sometimes also to the one before it.
+    async fn rotate_key(&mut self) {
+        self.recipients.push(generate(self.store.bench, &self.recipients.len().to_string()).await);
+        let count = self.random.random_range(1..=2);
+        self.encryption = encrypt_to(&Vec::from_iter(self.recipients.iter().rev().take(count)));
+    }
+
+    async fn change_encryption(&mut self) {
+        if self.random.random_bool(0.75) {
+            self.rotate_key().await;
+        } else {
+            self.encryption.clear();
+        }
+        self.log.push(format!("ChangeEncryption{}", self.encryption));
+        if self.random.random_bool(0.5) && self.archivers.pop().is_some() {
+            self.start_archiver();
+            self.settle(0).await;
+        }
+    }
+
     fn current(&mut self) -> &mut Record {
         self.records.last_mut().unwrap()
     }
@@ -195,7 +239,8 @@ impl<'a> Model<'a> {
         let (states, access) =
             ([(revision, keys_as_root(&member).await)].into(), self.read_access(&member).await);
         self.records.push(Record { states, access, parent, ..Default::default() });
-        self.store = Store::directory(self.store.bench).at(&member).with_flag(AS_ROOT);
+        let store = Store::directory(self.store.bench).at(&member).with_flag(AS_ROOT);
+        self.store = store.with_variable("ETCDCTL_IDENTITY_FILE", ALL_KEYS);
         self.member = Some(member);
     }
 
@@ -299,7 +344,8 @@ impl<'a> Model<'a> {
     async fn save(&mut self) -> String {
         let (line, before) =
             (format!("save --schedule=s {}", self.retention()), self.unrelated_backups().await);
-        let saved = self.store.ok(&line).await;
+        let saved = self.writer().ok(&format!("{line}{}", self.encryption)).await;
+        assert_eq!(saved["encrypted"] == true, !self.encryption.is_empty());
         self.log.push(format!("  {line}: {saved}"));
         self.note_stored(saved["backup"]["history"].as_str().unwrap_or_default());
         let (name, after) = (saved["backup"]["name"].as_str().unwrap().to_owned(), self.store.names().await);
@@ -335,7 +381,7 @@ impl<'a> Model<'a> {
 
     async fn prune(&mut self) {
         let line = format!("prune --schedule=s {}", self.retention());
-        let outcome = self.store.run(&line).await;
+        let outcome = self.writer().run(&line).await;
         self.log.push(format!("  {line}: {outcome:?}"));
     }
 
@@ -370,7 +416,7 @@ impl<'a> Model<'a> {
         let (target, line) = (standby(self.store.bench).await, format!("restore --history={history}"));
         let (copy, _) = self.restore_into(target, &line, &[index]).await.unwrap();
         put_with(&root(&copy), "copy", 8).await;
-        let saved = self.store.at(&copy).ok("save").await;
+        let saved = self.writer().at(&copy).ok(&format!("save{}", self.encryption)).await;
         if let Outcome::Succeeded(latest) = self.store.run("verify").await {
             assert!(warnings(&latest).contains("may be a copy"), "{latest}");
         }
@@ -378,7 +424,7 @@ impl<'a> Model<'a> {
         if self.has_wrong_clock {
             self.put("original").await;
         }
-        self.store.ok("save --schedule=s").await;
+        self.writer().ok(&format!("save --schedule=s{}", self.encryption)).await;
         self.note_stored(&history);
         self.store.fails("verify", Reason::AmbiguousHistory).await;
         self.store.ok(&format!("delete-history {}", saved["backup"]["history"].as_str().unwrap())).await;
@@ -460,8 +506,26 @@ impl<'a> Model<'a> {
             if let Some(selector) = &selector {
                 let result = self.restored_revision(&format!("restore{selector}"), &[index]).await;
                 assert!(!self.is_intact || result == Ok(stored), "the last point of cluster {index} is lost");
+                self.check_without_key(selector, stored).await;
             }
             self.check_targets(index, &selector.unwrap_or_default()).await;
+        }
+    }
+
+    /// A verification without the right key never claims more than it has checked.
+    async fn check_without_key(&self, selector: &str, stored: i64) {
+        if self.recipients.is_empty() || !self.is_intact {
+            return;
+        }
+        let line = format!("verify{selector}");
+        let verified = self.writer().ok(&line).await;
+        assert!(
+            verified["revision"] == stored && verified["ciphertextOnly"] == verified["encrypted"],
+            "{verified}"
+        );
+        match self.writer().with_key("wrong").run(&line).await {
+            Outcome::Succeeded(verified) => assert_eq!(verified["encrypted"], Value::Null),
+            Outcome::Failed(error) => assert!(error.message.starts_with("cannot decrypt "), "{error}"),
         }
     }
 
@@ -509,12 +573,4 @@ impl<'a> Model<'a> {
             );
         }
     }
-}
-
-fn all_files(directory: &Path) -> Vec<PathBuf> {
-    let paths = directory.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
-    let mut files: Vec<_> =
-        paths.flat_map(|path| if path.is_dir() { all_files(&path) } else { vec![path] }).collect();
-    files.sort();
-    files
 }

@@ -1,0 +1,340 @@
+//! Encrypted backups and archives. Writers never get a private key here.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use kvorum::proto::etcdserverpb as pb;
+use kvorum_core::transfer::FailureReason as Reason;
+use serde_json::Value;
+
+use super::LIMIT;
+use super::fixture::{
+    Store, all_files, compact, execute, keys, prepare, put, recreate, source, standby, start, warnings,
+};
+use super::keyring::{encrypt_to, generate, generate_with};
+use crate::common::bench::{Turn, our_story};
+use crate::common::member::{Member, PATIENCE};
+use crate::common::tools::{etcd, server, tool};
+use crate::common::wait::{holds, until};
+
+async fn put_text(member: &Member, key: &'static str, value: &'static str) -> i64 {
+    let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+    member.client().put(&request).await.unwrap().header.unwrap().revision
+}
+
+fn read_json(store: &Store<'_>, path: &str) -> Value {
+    serde_json::from_slice(&fs::read(store.path(path)).unwrap()).unwrap()
+}
+
+async fn assert_cannot_decrypt(store: &Store<'_>, line: &str) -> String {
+    let message = store.fails(line, Reason::InvalidArgument).await;
+    assert!(message.starts_with("cannot decrypt "), "{line}: {message}");
+    message
+}
+
+fn flip_byte(path: &std::path::Path, from_end: usize) {
+    let mut bytes = fs::read(path).unwrap();
+    let index = bytes.len() - from_end;
+    bytes[index] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let (first, second) = (generate(bench, "first").await, generate(bench, "second").await);
+        let save = format!("save --name=b --id=1{}", encrypt_to(&[&first, &second]));
+        // The value spans several of age's chunks.
+        let revision = put(&source, "a", 200_000).await;
+        let saved = store.ok(&save).await;
+        assert_eq!((&saved["encrypted"], &saved["undrilled"]), (&true.into(), &true.into()));
+        assert_eq!(store.ok(&save).await, saved);
+        assert_eq!(store.ok("save --name=b --adopt").await["encrypted"], true);
+        store.fails(&format!("save --name=b --id=1{}", encrypt_to(&[&first])), Reason::BackupExists).await;
+        let digest_key = bench.folder().join("home/.local/state/kvorum/digest-key");
+        assert_eq!(fs::metadata(&digest_key).unwrap().permissions().mode() & 0o777, 0o600);
+        fs::remove_file(digest_key).unwrap();
+
+        let verified = store.ok("verify").await;
+        assert!(verified["ciphertextOnly"] == true && warnings(&verified).contains("nothing was decrypted"));
+        generate(bench, "wrong").await;
+        assert_cannot_decrypt(&store.with_key("wrong"), "verify").await;
+        let target = standby(bench).await;
+        for reader in [store.at(&target), store.at(&target).with_key("wrong")] {
+            assert!(assert_cannot_decrypt(&reader, "restore").await.contains(&first));
+            assert_cannot_decrypt(&reader, "fetch --output=no.db").await;
+        }
+        store.at(&target).with_key("wrong").with_key("second").ok("restore").await;
+        assert_eq!(keys(&target, 0).await, keys(&source, revision).await);
+
+        let snapshot = store.files("backups/b").into_iter().find(|file| file.extension().unwrap() == "age");
+        fs::copy(snapshot.unwrap(), bench.folder().join("b.age")).unwrap();
+        let sha256 = execute(bench, "sha256sum", "b.age").await;
+        assert_eq!(saved["backup"]["sha256"], sha256[..64]);
+        execute(bench, tool("age"), "-d -i first.key -o b.db.zst b.age").await;
+        execute(bench, "zstd", "-d b.db.zst").await;
+        store.with_key("first").ok("fetch --output=fetched.db").await;
+        execute(bench, "cmp", "b.db fetched.db").await;
+        let etcd = prepare(bench, &etcd());
+        let (peer, directory) = (&etcd.peer_url, etcd.data_dir.display());
+        let line = format!(
+            "snapshot restore b.db --data-dir={directory} --initial-cluster=default={peer} \
+             --initial-advertise-peer-urls={peer}"
+        );
+        execute(bench, tool("etcdutl"), &line).await;
+        assert_eq!(keys(&start(etcd).await, 0).await, keys(&source, revision).await);
+
+        // Both programs also read each other's post-quantum files.
+        let quantum = generate_with(bench, "quantum", "-pq ").await;
+        store.ok(&format!("save --name=q{}", encrypt_to(&[&quantum]))).await;
+        let snapshot = store.files("backups/q").into_iter().find(|file| file.extension().unwrap() == "age");
+        fs::copy(snapshot.unwrap(), bench.folder().join("q.age")).unwrap();
+        execute(bench, tool("age"), "-d -i quantum.key -o q.db.zst q.age").await;
+        execute(bench, tool("age"), &format!("-r {quantum} -o own.age b.db")).await;
+        let local = Store { flags: Vec::new(), ..store.clone() };
+        let target = standby(bench).await;
+        assert_cannot_decrypt(&local.at(&target), "restore --snapshot=own.age").await;
+        local.at(&target).with_key("quantum").ok("restore --snapshot=own.age").await;
+        assert_eq!(keys(&target, 0).await, keys(&source, revision).await);
+    });
+}
+
+#[test]
+fn the_store_has_nothing_that_confirms_a_guess() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let flags = encrypt_to(&[&generate(bench, "key").await]);
+        let archiver = store.archive_with("100ms", &flags);
+        archiver.reach(1).await;
+        archiver.reach(put_text(&source, "/guessable/key", "guessable value").await).await;
+        archiver.stop().await;
+        store.ok(&format!("save --name=encrypted{flags}")).await;
+
+        // A reader who guesses all data can compute what a plain backup of it has.
+        let guess = Store {
+            flags: vec![format!("--store=file://{}/guess", bench.folder().display())],
+            ..store.clone()
+        };
+        guess.ok("save --name=plain").await;
+        let plain = read_json(&store, "../../guess/backups/plain/manifest.json");
+        let sample = &plain["samples"]["records"][0];
+        let digests = [&plain["sha256"], &plain["keyDigest"]["sha256"], &sample["key"], &sample["digest"]];
+        let digest_key =
+            fs::read_to_string(bench.folder().join("home/.local/state/kvorum/digest-key")).unwrap();
+        let texts = digests.map(|digest| digest.as_str().unwrap());
+        for file in all_files(&store.path("")) {
+            let mut bytes = fs::read(&file).unwrap();
+            match file.extension().unwrap().to_str().unwrap() {
+                "zst" => {
+                    bytes = std::process::Command::new("zstd").arg("-dc").arg(&file).output().unwrap().stdout
+                }
+                // This makes Kvorum 0.2 and 0.3 leave the directory alone.
+                "json" => assert_eq!(serde_json::from_slice::<Value>(&bytes).unwrap()["formatVersion"], 2),
+                "age" => assert!(bytes.starts_with(b"age-encryption.org/v1\n")),
+                _ => continue,
+            }
+            let visible = String::from_utf8_lossy(&bytes);
+            assert!(!visible.is_empty());
+            for secret in texts.into_iter().chain(["guessable", digest_key.trim()]) {
+                assert!(!visible.contains(secret), "{} has {secret}", file.display());
+            }
+        }
+        assert_eq!(read_json(&guess, "../../guess/backups/plain/manifest.json")["formatVersion"], 1);
+    });
+}
+
+#[test]
+fn an_archive_resumes_across_a_rotation_and_the_new_key_suffices() {
+    for server in [server(), etcd()] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let source = start(prepare(bench, &server)).await;
+            let store = Store::directory(bench).at(&source);
+            let (old, new) = (generate(bench, "old").await, generate(bench, "new").await);
+            put(&source, "constant", 8).await;
+            let plain = store.archive("100ms");
+            plain.reach(2).await;
+            let (plain_chain, _) = plain.reach(put(&source, "a", 8).await).await;
+            plain.stop().await;
+
+            let archiver = store.archive_with("100ms", &encrypt_to(&[&old]));
+            archiver.wait("a base", |status| status.chain != plain_chain && !status.history.is_empty()).await;
+            let (chain, _) = archiver.reach(put(&source, "a", 8).await).await;
+            archiver.stop().await;
+            let in_outage = put(&source, "a", 8).await;
+            put(&source, "a", 8).await;
+            let archiver = store.archive_with("100ms", &encrypt_to(&[&new]));
+            until("a base for the new key", PATIENCE, async || {
+                let listing = store.ok("list").await;
+                holds(listing["backups"].to_string().contains(&new), &listing)
+            })
+            .await;
+            let latest = put(&source, "a", 8).await;
+            assert_eq!(archiver.reach(latest).await.0, chain);
+            archiver.stop().await;
+            assert_eq!(store.ok("list").await["histories"].as_array().unwrap().len(), 1);
+
+            let line = format!("restore --to-revision={in_outage}");
+            assert_eq!(
+                keys(&store.with_key("all").restore(&line).await.0, 0).await,
+                keys(&source, in_outage).await
+            );
+            for key in ["old", "new"] {
+                assert_cannot_decrypt(&store.with_key(key), &line.replace("restore", "verify")).await;
+            }
+            assert_eq!(
+                keys(&store.with_key("new").restore("restore").await.0, 0).await,
+                keys(&source, 0).await
+            );
+            assert_eq!(store.ok("verify --to-revision=2").await["encrypted"], Value::Null);
+
+            let verified = store.ok("verify").await;
+            assert_eq!((&verified["revision"], &verified["segments"]), (&latest.into(), &1.into()));
+            let name = format!("{:019}-{latest:019}", latest - 1);
+            let segments = store.files(&format!("archive/{chain}"));
+            flip_byte(segments.iter().find(|file| file.to_str().unwrap().contains(&name)).unwrap(), 300);
+            for reader in [store.clone(), store.with_key("new")] {
+                reader.fails("verify", Reason::BackupCorrupt).await;
+            }
+        });
+    }
+}
+
+/// The two clusters differ in one value, and in nothing that the store shows.
+#[test]
+fn a_recreated_etcd_is_detected_without_a_private_key() {
+    for has_archive in [false, true] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let lost = start(prepare(bench, &etcd())).await;
+            let store = Store::directory(bench).at(&lost);
+            let flags = encrypt_to(&[&generate(bench, "key").await]);
+            let save = format!("save --schedule=s --keep-last=1{flags}");
+            put_text(&lost, "a", "same").await;
+            let mut old_chain = String::new();
+            if has_archive {
+                let archiver = store.archive_with("100ms", &flags);
+                archiver.reach(2).await;
+                (old_chain, _) = archiver.reach(put_text(&lost, "b", "old").await).await;
+                archiver.stop().await;
+            } else {
+                store.ok(&save).await;
+                put_text(&lost, "b", "old").await;
+                assert_eq!(store.ok(&save).await["pruned"]["deletedBackups"], 1);
+            }
+
+            let other = recreate(lost).await;
+            put_text(&other, "a", "same").await;
+            put_text(&other, "b", "new").await;
+            let saved = store.ok(&save).await;
+            assert_eq!(
+                (&saved["unrelated"]["count"], &saved["pruned"]["deletedBackups"]),
+                (&1.into(), &0.into())
+            );
+            if has_archive {
+                let archiver = store.archive_with("100ms", &flags);
+                let status = archiver.wait("a base", |status| !status.history.is_empty()).await;
+                assert!(status.chain != old_chain && saved["backup"]["history"] == status.history);
+            }
+        });
+    }
+}
+
+#[test]
+fn another_digest_key_deletes_nothing_and_the_latest_point_still_restores() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let save = format!("save --schedule=s --keep-last=1{}", encrypt_to(&[&generate(bench, "key").await]));
+        put(&source, "a", 8).await;
+        store.ok(&format!("{save} --name=first")).await;
+
+        let shared = "--digest-key-file=home/.local/state/kvorum/digest-key";
+        let saved = store.on_machine("shares").ok(&format!("{save} --name=second {shared}")).await;
+        assert_eq!((&saved["digestKeyChanged"], store.names().await), (&Value::Null, vec!["second".into()]));
+        let moved = store.on_machine("new").ok(&format!("{save} --name=third")).await;
+        assert_eq!((&moved["digestKeyChanged"], &moved["unrelated"]["count"]), (&true.into(), &0.into()));
+        assert_ne!(moved["backup"]["history"], saved["backup"]["history"]);
+        store.on_machine("new").ok(&format!("{save} --name=fourth")).await;
+
+        let revision = put(&source, "a", 8).await;
+        let stderr = store.on_machine("key.key").stderr(&format!("{save} --name=homeless")).await;
+        assert!(
+            stderr.contains("temporary digest key") && stderr.contains("starts a new history"),
+            "{stderr}"
+        );
+        assert_eq!(store.names().await, ["second", "fourth", "homeless"]);
+        assert_eq!(store.with_key("key").ok("verify").await["revision"], revision);
+    });
+}
+
+#[test]
+fn retention_keeps_the_last_backup_whose_ciphertext_is_intact() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let flags = encrypt_to(&[&generate(bench, "key").await]);
+        for (name, flags) in [("plain", ""), ("good", &flags), ("bad", &flags)] {
+            put(&source, name, 8).await;
+            store.ok(&format!("save --schedule=s --name={name}{flags}")).await;
+        }
+        let snapshot = store.files("backups/bad").into_iter().find(|file| file.extension().unwrap() == "age");
+        let snapshot = snapshot.unwrap();
+        // The first byte is in the payload, and the second in the recipient's stanza.
+        for from_end in [1, fs::metadata(&snapshot).unwrap().len() as usize - 90] {
+            flip_byte(&snapshot, from_end);
+            for reader in [store.clone(), store.with_key("key")] {
+                reader.fails("verify bad", Reason::BackupCorrupt).await;
+            }
+        }
+        store.ok("prune --schedule=s --keep-last=1").await;
+        assert_eq!(store.names().await, ["good", "bad"]);
+        store.ok("save --schedule=s --keep-last=1 --name=plain-again").await;
+        assert_eq!(store.names().await, ["plain-again"]);
+    });
+}
+
+#[test]
+fn saves_warn_until_a_drill_has_decrypted_with_their_key() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let save = format!("save{}", encrypt_to(&[&generate(bench, "key").await]));
+        put(&source, "a", 8).await;
+        assert!(store.stderr(&save).await.contains("no drill has decrypted"));
+        compact(&source, put(&source, "a", 8).await).await;
+        assert_cannot_decrypt(&store, "drill --max-age=1h").await;
+        assert!(warnings(&store.ok("list").await).contains("no drill has decrypted"));
+
+        let drilled = store.with_key("key").ok("drill --max-age=1h").await;
+        assert_eq!((&drilled["decrypted"], &drilled["recordedReference"]), (&true.into(), &true.into()));
+        assert_eq!(warnings(&store.ok("list").await), "");
+        assert_eq!(store.ok(&save).await["undrilled"], Value::Null);
+        let rotated = format!("save{}", encrypt_to(&[&generate(bench, "next").await]));
+        assert_eq!(store.ok(&rotated).await["undrilled"], true);
+    });
+}
+
+#[test]
+fn a_bad_key_is_refused_before_anything_is_written() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let store = Store::directory(bench).at(&source(bench).await);
+        let recipient = generate(bench, "key").await;
+        for command in ["save", "archive --schedule=s"] {
+            for (flags, expected) in [
+                ("--encrypt-to=".to_owned(), "--encrypt-to is empty"),
+                (
+                    format!("--encrypt-to={recipient} --encrypt-to=key.key"),
+                    "\"key.key\" is not an age public key",
+                ),
+                (format!("--encrypt-to={recipient} --digest-key-file=missing"), "--digest-key-file=missing"),
+                (format!("--encrypt-to={recipient} --digest-key-file="), "--digest-key-file="),
+            ] {
+                let message = store.fails(&format!("{command} {flags}"), Reason::InvalidArgument).await;
+                assert!(message.contains(expected), "{message}");
+            }
+        }
+        assert!(!store.path("").exists());
+    });
+}
