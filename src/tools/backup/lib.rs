@@ -15,6 +15,8 @@ mod history;
 mod inspect;
 mod layout;
 mod member;
+#[doc(hidden)]
+pub mod past;
 mod pipe;
 mod restore;
 mod retention;

@@ -38,6 +38,11 @@ impl Member {
     /// Reads the position and identity of a client's only endpoint.
     pub(crate) async fn probe(client: Client) -> Result<Member> {
         let position = feed::head(&client).await.map_err(cluster_error)?;
+        Member::probe_at(client, position).await
+    }
+
+    /// Reads the identity of a cluster whose position is known. It needs no permissions.
+    pub(crate) async fn probe_at(client: Client, position: Position) -> Result<Member> {
         let state = read_state(&client).await?;
         let history = state.as_ref().and_then(|state| state.history.clone()).unwrap_or_default();
         let timeline = Timeline {

@@ -41,6 +41,7 @@ mod text;
 mod top;
 mod transfer;
 mod txn;
+mod undo;
 mod watch;
 
 use std::ffi::OsString;
@@ -48,20 +49,36 @@ use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 
 use cli::Invocation;
+#[doc(hidden)]
+pub use cli::past_flags;
 use fail::{Exit, Failure};
 use globals::Environment;
 use kvorum_core::types::{ETCD_VERSION, KVORUM_VERSION};
+#[doc(hidden)]
+pub use kvorum_undo::Connection;
 use session::Session;
 use text::lossy;
+#[doc(hidden)]
+pub use undo::Remote;
 
 /// Runs one command line (with the program's name in front) and returns the exit code.
 pub fn run(argv: impl IntoIterator<Item = OsString>) -> u8 {
+    execute(argv, None)
+}
+
+/// Like [`run`], but `history`, `diff` and `undo` read a remote store unless the line has `--store`.
+#[doc(hidden)]
+pub fn run_with_remote(argv: impl IntoIterator<Item = OsString>, remote: Remote) -> u8 {
+    execute(argv, Some(remote))
+}
+
+fn execute(argv: impl IntoIterator<Item = OsString>, remote: Option<Remote>) -> u8 {
     let mut words = argv.into_iter().map(OsString::into_vec);
     let program = words.next().map(|name| base_name(&lossy(&name))).unwrap_or_default();
     let program =
         ["etcdctl", cli::etcdutl::PROGRAM].into_iter().find(|name| *name == program).unwrap_or("kvorumctl");
     let line: Vec<_> = words.collect();
-    match environment().and_then(|environment| dispatch(program, &line, environment)) {
+    match environment().and_then(|environment| dispatch(program, &line, environment, remote)) {
         Ok(()) => 0,
         Err(failure) => {
             say(&failure.text);
@@ -79,10 +96,15 @@ fn base_name(path: &str) -> String {
     path.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
-fn dispatch(program: &'static str, line: &[Vec<u8>], environment: Environment) -> Result<(), Failure> {
+fn dispatch(
+    program: &'static str,
+    line: &[Vec<u8>],
+    environment: Environment,
+    remote: Option<Remote>,
+) -> Result<(), Failure> {
     match cli::parse(program, line, environment)? {
         Invocation::Help(text) => print(text),
-        Invocation::Run(handler, session) => handler(session),
+        Invocation::Run(handler, session) => handler(Session { remote: remote.map(Box::new), ..session }),
     }
 }
 

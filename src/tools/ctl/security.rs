@@ -46,7 +46,7 @@ impl Security {
         Ok(Security { tls, server_name: server_name.map(str::to_owned), credentials })
     }
 
-    /// Reads the `--dest-` flags of `make-mirror`. The destination inherits nothing from the source.
+    /// Reads the `--dest-` flags of `make-mirror` and `undo`. The destination inherits nothing from the source.
     pub(super) fn read_destination(flags: &Flags) -> Result<Security, Failure> {
         Ok(Security {
             tls: read_tls(flags, "dest-", Tls::default())?,

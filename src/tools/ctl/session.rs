@@ -8,7 +8,7 @@ use crate::cli::{self, Flags};
 use crate::fail::{Exit, Failure};
 use crate::globals::{self, Environment, Globals, log_line};
 use crate::print::Printer;
-use crate::{block_on, discovery, say, watch};
+use crate::{Remote, block_on, discovery, say, watch};
 
 pub(crate) struct Session {
     pub program: &'static str,
@@ -21,6 +21,8 @@ pub(crate) struct Session {
     pub endpoints: Vec<String>,
     /// The settings that the command has read. They outlive it, so that a failure can be diagnosed.
     pub connection: Arc<OnceLock<Globals>>,
+    /// The store that the kubectl plugin offers.
+    pub remote: Option<Box<Remote>>,
 }
 
 impl Session {

@@ -27,7 +27,7 @@ pub(super) fn quote(bytes: &[u8]) -> String {
     out
 }
 
-fn quote_char(out: &mut String, char: char) {
+pub(super) fn quote_char(out: &mut String, char: char) {
     match char {
         '"' | '\\' => out.extend(['\\', char]),
         '\x07' => out.push_str("\\a"),
@@ -50,7 +50,7 @@ fn quote_char(out: &mut String, char: char) {
 }
 
 /// Letters, marks, numbers, punctuation, symbols and the ASCII space.
-fn is_printable(char: char) -> bool {
+pub(super) fn is_printable(char: char) -> bool {
     // The standard library escapes marks only at the start of a string, so one letter goes before.
     let text: String = ['x', char].iter().collect();
     char == '\'' || text.escape_debug().nth(1) == Some(char)

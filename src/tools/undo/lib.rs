@@ -1,1 +1,33 @@
 //! Reads the past of keys, and returns a prefix to an earlier point.
+//!
+//! A [`Past`] reads from the `cluster` while that has the revisions, and otherwise from a backup `store`, which is local
+//! or at the other end of a stream. `lineage` decides which histories in the store are the cluster's.
+//! `history` lists versions, and `diff` compares two states. `plan` turns such a difference into guarded writes, and
+//! `apply` sends them.
+
+mod apply;
+mod cluster;
+mod coverage;
+mod diff;
+mod history;
+mod lineage;
+mod past;
+mod plan;
+mod state;
+mod store;
+mod undo;
+mod version;
+
+pub use apply::{Pace, Report, apply};
+pub use coverage::{Coverage, Revisions};
+pub use diff::{Counts, Deletion, Diff, Difference, diff, summarize};
+pub use history::{Listing, list};
+pub use kvorum_backup::past::{Received, Searched, Source};
+pub use past::{Past, Point};
+pub use plan::{Filter, PlanId, Skip, SkipReason, Write};
+pub use state::State;
+pub use store::{Connect, Connection, LocalStore, Store, serve};
+pub use undo::{Drift, Plan, Undo};
+pub use version::{Keys, Kind, Version};
+
+type Result<T, E = kvorum_core::transfer::TransferError> = std::result::Result<T, E>;

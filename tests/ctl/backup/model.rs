@@ -9,6 +9,8 @@
 //!
 //! `KVORUM_SEED` sets the first seed or is `new`, and `KVORUM_BACKUP_SCHEDULES` sets how many run.
 
+mod undo;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -190,6 +192,7 @@ impl<'a> Model<'a> {
             self.settle(0).await;
             if index % 6 == 0 {
                 self.check().await;
+                self.check_undo().await;
             }
         }
     }

@@ -137,6 +137,18 @@ impl<'a> Span<'a> {
         &all[start..all.partition_point(|segment| segment.after <= self.last)]
     }
 
+    /// Returns segments that hold the revisions `after + 1` to `last`, in order. They may overlap.
+    pub(crate) fn segments_between(&self, after: i64, last: i64) -> Vec<SegmentName> {
+        let (mut reached, mut segments) = (after, Vec::new());
+        for segment in self.segments() {
+            if reached < last && segment.last > reached {
+                segments.push(*segment);
+                reached = segment.last;
+            }
+        }
+        segments
+    }
+
     /// Returns what can be restored by replaying this span onto `base`.
     pub(crate) fn window_from(&self, base: &Backup) -> Option<Window> {
         let (info, header) = (base.info(), &self.chain.header);

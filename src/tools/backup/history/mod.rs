@@ -102,7 +102,7 @@ impl<'a> History<'a> {
             || end_time > record.seen_time.unwrap_or_else(|| child.extent().start_time)
     }
 
-    fn distinct_from(&self) -> BTreeSet<&'a str> {
+    pub(crate) fn distinct_from(&self) -> BTreeSet<&'a str> {
         self.backups.iter().flat_map(|backup| &backup.manifest.distinct_from).map(String::as_str).collect()
     }
 

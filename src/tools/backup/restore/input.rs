@@ -27,7 +27,7 @@ use crate::load::{Import, LoadError, Sink, blocking, copy_record, size};
 use crate::snapshot_file::SnapshotFile;
 use crate::{Progress, Result, Store};
 
-pub(super) struct Input<'a> {
+pub(crate) struct Input<'a> {
     pub file: SnapshotFile,
     pub name: &'a str,
     pub checksum: Checksum,
@@ -173,7 +173,7 @@ impl<'a> Input<'a> {
     }
 
     /// Visits the snapshot's records on the blocking pool.
-    async fn scan<S: Send + 'static>(
+    pub(crate) async fn scan<S: Send + 'static>(
         &self,
         stage: &'static str,
         checksum: Checksum,

@@ -4,7 +4,7 @@
 
 mod bump;
 pub(crate) mod caveat;
-mod input;
+pub(crate) mod input;
 mod live;
 pub(crate) mod plan;
 mod replay;

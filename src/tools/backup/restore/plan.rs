@@ -62,13 +62,7 @@ impl Plan {
     }
 
     fn replay(base: &Backup, span: Span<'_>, revision: i64) -> Plan {
-        let (mut reached, mut segments) = (base.manifest.min_revision, Vec::new());
-        for segment in span.segments() {
-            if reached < revision && segment.last > reached {
-                segments.push(*segment);
-                reached = segment.last;
-            }
-        }
+        let segments = span.segments_between(base.manifest.min_revision, revision);
         Plan { chain: span.chain.id.clone(), segments, revision, ..Plan::backup_only(base) }
     }
 

@@ -1,7 +1,7 @@
 //! `kvorumctl backup`: the command line of the `kvorum-backup` crate.
 
-mod options;
-mod output;
+pub(crate) mod options;
+pub(crate) mod output;
 
 use kvorum_backup::{ArchiveEvent, Archiver, DeleteOptions, Monitor, PruneOptions};
 use kvorum_client::Client;

@@ -31,7 +31,7 @@ pub(super) fn required<'a>(flags: &'a Flags, flag: &str) -> Result<&'a str> {
     flags.non_empty(flag).ok_or_else(|| invalid(format!("--{flag} is required")))
 }
 
-pub(super) fn store(flags: &Flags) -> Result<StoreConfig> {
+pub(crate) fn store(flags: &Flags) -> Result<StoreConfig> {
     let text = |flag| flags.non_empty(flag).map(str::to_owned);
     let variables = std::env::vars_os();
     Ok(StoreConfig {
@@ -127,7 +127,7 @@ pub(super) fn selection(flags: &Flags, backup: Option<String>) -> Result<Selecti
 }
 
 /// Returns the selection of a command that takes no target.
-pub(super) fn scope(flags: &Flags, backup: Option<String>) -> Result<Selection> {
+pub(crate) fn scope(flags: &Flags, backup: Option<String>) -> Result<Selection> {
     Ok(Selection {
         backup,
         history: history(flags)?,
@@ -136,7 +136,7 @@ pub(super) fn scope(flags: &Flags, backup: Option<String>) -> Result<Selection> 
     })
 }
 
-pub(super) fn history(flags: &Flags) -> Result<Option<String>> {
+pub(crate) fn history(flags: &Flags) -> Result<Option<String>> {
     let id = flags.text("history");
     if flags.changed("history") && (id.len() != 16 || !id.bytes().all(|byte| byte.is_ascii_hexdigit())) {
         return Err(out_of_range(
@@ -148,7 +148,7 @@ pub(super) fn history(flags: &Flags) -> Result<Option<String>> {
     Ok(flags.non_empty("history").map(str::to_ascii_lowercase))
 }
 
-pub(super) fn scratch_dir(flags: &Flags) -> PathBuf {
+pub(crate) fn scratch_dir(flags: &Flags) -> PathBuf {
     flags.non_empty("scratch-dir").map_or_else(std::env::temp_dir, Into::into)
 }
 

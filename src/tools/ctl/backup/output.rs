@@ -49,7 +49,7 @@ pub(super) struct Archiving {
     pub encrypted: bool,
 }
 
-pub(super) fn progress() -> Progress {
+pub(crate) fn progress() -> Progress {
     let bar = progress_bar("Connecting", Unit::Steps);
     Arc::new(move |stage, done, total| {
         if bar.message() != stage {
@@ -114,7 +114,7 @@ fn prune_counts(result: &PruneResult, state: &str) -> String {
 }
 
 /// Writes to standard error, so that the warnings also show with `-w json`.
-pub(super) fn warn(warnings: &[String]) {
+pub(crate) fn warn(warnings: &[String]) {
     warnings.iter().for_each(|warning| say(&format!("Warning: {warning}\n")));
 }
 

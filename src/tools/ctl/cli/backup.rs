@@ -115,7 +115,7 @@ pub(super) fn command() -> Command {
     )
 }
 
-fn store_flags() -> Vec<Arg> {
+pub(super) fn store_flags() -> Vec<Arg> {
     vec![
         text(
             "store",
@@ -159,7 +159,7 @@ fn encryption_flags() -> [Arg; 2] {
     ]
 }
 
-fn scope_flags() -> [Arg; 2] {
+pub(super) fn scope_flags() -> [Arg; 2] {
     [
         text("schedule", "", "Consider only the backups and archive of this schedule"),
         text("history", "", "Consider only this history, if the store has data of several clusters"),

@@ -298,6 +298,17 @@ fn authentication() -> Vec<Command> {
     ]
 }
 
+pub(super) fn destination_flags() -> [Arg; 6] {
+    [
+        path("dest-cacert", "", "Like --cacert, for the destination"),
+        path("dest-cert", "", "Like --cert, for the destination"),
+        path("dest-key", "", "Like --key, for the destination"),
+        boolean("dest-insecure-transport", true, "Like --insecure-transport, for the destination"),
+        text("dest-user", "", "Like --user, for the destination"),
+        text("dest-password", "", "Like --password, for the destination"),
+    ]
+}
+
 fn utility() -> Vec<Command> {
     let check_flags = |prefix| {
         [
@@ -315,19 +326,15 @@ fn utility() -> Vec<Command> {
     ];
     vec![
         group("check", "Checks performance and memory use", check),
-        online("make-mirror <DESTINATION>", "Mirrors keys to another cluster", mirror::run).flags([
-            text("prefix", "", "Mirror only the keys with this prefix"),
-            int("rev", 0, "Skip the initial copy and start with the changes of this revision"),
-            uint("max-txn-ops", 128, "Maximum number of operations per transaction (0: no limit)"),
-            text("dest-prefix", "", "Replace --prefix with this prefix in the destination"),
-            switch("no-dest-prefix", "Remove --prefix from the keys in the destination"),
-            path("dest-cacert", "", "Like --cacert, for the destination"),
-            path("dest-cert", "", "Like --cert, for the destination"),
-            path("dest-key", "", "Like --key, for the destination"),
-            boolean("dest-insecure-transport", true, "Like --insecure-transport, for the destination"),
-            text("dest-user", "", "Like --user, for the destination"),
-            text("dest-password", "", "Like --password, for the destination"),
-        ]),
+        online("make-mirror <DESTINATION>", "Mirrors keys to another cluster", mirror::run)
+            .flags([
+                text("prefix", "", "Mirror only the keys with this prefix"),
+                int("rev", 0, "Skip the initial copy and start with the changes of this revision"),
+                uint("max-txn-ops", 128, "Maximum number of operations per transaction (0: no limit)"),
+                text("dest-prefix", "", "Replace --prefix with this prefix in the destination"),
+                switch("no-dest-prefix", "Remove --prefix from the keys in the destination"),
+            ])
+            .flags(destination_flags()),
         command("completion <SHELL>", "Prints a shell completion script", completion::run).details(
             "SHELL is bash, zsh, fish, powershell or elvish. To try it in bash:\n\n\
              $ source <(kvorumctl completion bash)",

@@ -6,7 +6,10 @@ use crate::{bench, discovery, recover, top};
 
 pub(super) fn all() -> Vec<Command> {
     vec![
-        super::backup::command(),
+        super::backup::command().hidden(super::undo::serve()),
+        super::undo::history(),
+        super::undo::diff(),
+        super::undo::undo(),
         super::migrate::command(),
         super::convert::command(),
         status(),

@@ -11,6 +11,7 @@ pub(crate) mod etcdutl;
 mod extensions;
 mod flags;
 mod migrate;
+mod undo;
 mod verbs;
 
 use clap::Arg;
@@ -21,6 +22,8 @@ use crate::{Session, block_on, diagnosis, print, say};
 
 pub(crate) use commands::{delete_flags, get_flags, is_etcdctl_flag, put_flags, watch_flags};
 pub(crate) use flags::Flags;
+pub use undo::past_flags;
+pub(crate) use undo::store_flag_names;
 
 type Handler = Box<dyn Fn(Session) -> Result<(), Failure>>;
 
@@ -34,6 +37,8 @@ struct Command {
     /// Subcommands inherit the flags of a group.
     flags: Vec<Arg>,
     subcommands: Vec<Command>,
+    /// Subcommands for other programs. Help, completion and abbreviations ignore them.
+    hidden: Vec<Command>,
     handler: Option<Handler>,
     /// etcdctl has no such command.
     is_own: bool,
@@ -50,6 +55,7 @@ fn group(name: &'static str, about: &'static str, subcommands: impl IntoIterator
         details: "",
         flags: Vec::new(),
         subcommands,
+        hidden: Vec::new(),
         handler: None,
         is_own: false,
         is_exact: false,
@@ -103,6 +109,18 @@ impl Command {
     fn exact(self) -> Command {
         Command { is_exact: true, ..self }
     }
+
+    fn hidden(mut self, subcommand: Command) -> Command {
+        self.hidden.push(subcommand);
+        self
+    }
+
+    fn take_subcommand(&mut self, word: &str) -> Option<Command> {
+        match self.hidden.iter().position(|command| command.name == word) {
+            Some(index) => Some(self.hidden.swap_remove(index)),
+            None => verbs::find(self, word).map(|index| self.subcommands.swap_remove(index)),
+        }
+    }
 }
 
 /// The command that a line names.
@@ -126,11 +144,11 @@ fn resolve(program: &'static str, line: &[Vec<u8>]) -> Resolved {
         rest: line.to_vec(),
     };
     while let Some(at) = resolved.next_positional()
-        && let Some(index) = verbs::find(&resolved.command, &lossy(&resolved.rest[at]))
+        && let Some(subcommand) = resolved.command.take_subcommand(&lossy(&resolved.rest[at]))
     {
         resolved.rest.remove(at);
         resolved.inherited.append(&mut resolved.command.flags);
-        resolved.command = resolved.command.subcommands.swap_remove(index);
+        resolved.command = subcommand;
         resolved.path.push(resolved.command.name);
     }
     resolved
@@ -214,8 +232,9 @@ pub(crate) fn parse(
         (Ok(flags), Some(handler)) => {
             let inherited = resolved.inherited.iter().map(|flag| flag.get_id().to_string()).collect();
             let command = resolved.command.name;
-            let (endpoints, connection) = Default::default();
-            let session = Session { program, command, flags, inherited, environment, endpoints, connection };
+            let (endpoints, connection, remote) = Default::default();
+            let session =
+                Session { program, command, flags, inherited, environment, endpoints, connection, remote };
             Ok(Invocation::Run(handler, session))
         }
         _ => Ok(Invocation::Help(resolved.help())),

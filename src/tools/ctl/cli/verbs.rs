@@ -26,8 +26,10 @@ const SYNONYMS: [(&[&str], &[&str]); 4] = [
 /// Finds a subcommand by its name or by an unambiguous prefix. etcdctl's commands take precedence, so that a new
 /// command of Kvorum breaks none of their abbreviations.
 pub(super) fn find(group: &Command, word: &str) -> Option<usize> {
-    // This abbreviation is older than `backup`.
-    let is_named = |command: &Command| command.name == word || (word, command.name) == ("b", "bench");
+    // These abbreviations are older than `backup` and `diff`.
+    let is_named = |command: &Command| {
+        command.name == word || matches!((word, command.name), ("b", "bench") | ("di", "discovery"))
+    };
     let only = |is_own: bool| {
         let commands = group.subcommands.iter().enumerate();
         let matches =

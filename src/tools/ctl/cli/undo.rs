@@ -1,0 +1,110 @@
+//! The `history`, `diff` and `undo` commands and their flags.
+
+use clap::Arg;
+
+use super::backup::{scope_flags, store_flags};
+use super::commands::destination_flags;
+use super::flags::{boolean, int, list, switch, text, uint};
+use super::{Command, online};
+use crate::undo;
+
+pub(super) fn history() -> Command {
+    online("history <KEY>", "Lists the versions of a key or prefix, or reads an earlier value", undo::history)
+        .flags([
+            switch("prefix", "Select all keys with this prefix"),
+            int("at-revision", 0, "Print the keys and values at this revision"),
+            text("at-time", "", "Print the keys and values at this RFC 3339 time"),
+            switch("print-value-only", "With --at-revision or --at-time, print only the values"),
+            int("from-revision", 0, "List the versions from this revision on"),
+            text("from-time", "", "List the versions after this RFC 3339 time"),
+            uint("limit", 0, "List only the newest versions (0: no limit)"),
+        ])
+        .flags(source_flags())
+        .details("It reads the cluster, and --store for times and for compacted revisions.")
+}
+
+pub(super) fn diff() -> Command {
+    online("diff <PREFIX>", "Shows what was created, changed and deleted between two points", undo::diff)
+        .flags([
+            int("from-revision", 0, "Compare from this revision"),
+            text("from-time", "", "Compare from this RFC 3339 time, such as 2026-03-01T14:30:00Z"),
+            int("to-revision", 0, "Compare with this revision (default: now)"),
+            text("to-time", "", "Compare with this RFC 3339 time (default: now)"),
+        ])
+        .flags(summary_flags())
+        .flags(source_flags())
+        .details("It reads the cluster, and --store for times and for compacted revisions.")
+}
+
+pub(super) fn undo() -> Command {
+    online("undo <PREFIX>", "Returns a prefix to an earlier point, or copies it elsewhere", undo::undo)
+        .flags([
+            int("to-revision", 0, "Return to this revision"),
+            text("to-time", "", "Return to this RFC 3339 time, such as 2026-03-01T14:30:00Z"),
+            int("until-revision", 0, "Undo only the changes up to and including this revision"),
+            text("until-time", "", "Undo only the changes up to this RFC 3339 time"),
+            switch("only-deleted", "Only create the keys that no longer exist"),
+            switch("include-leased", "Also change keys that have or had a lease. They are written without one"),
+            switch("dry-run", "Only show the plan and its ID"),
+            text("confirm", "", "Apply or resume the plan with this ID").value_name("ID"),
+            uint("rate", 10_000, "Maximum number of keys per second (0: no limit)"),
+            uint("max-txn-ops", 128, "Maximum number of keys per transaction"),
+            text("dest-prefix", "", "Write to this prefix instead"),
+            list("dest-endpoints", "", "Write to this cluster instead"),
+        ])
+        .flags(destination_flags())
+        .flags(summary_flags())
+        .flags(source_flags())
+        .details(
+            "It shows a plan, and asks on a terminal. Elsewhere, it needs --dry-run or --confirm.\n\
+             It writes new revisions in several transactions, so it is not atomic. A key that changed after the\n\
+             plan was made is left alone, and the exit code is then 1.",
+        )
+        .exact()
+}
+
+pub(super) fn serve() -> Command {
+    online(
+        "serve-past",
+        "Serves a store's records to the kubectl plugin on standard input and output",
+        undo::serve,
+    )
+    .flags(scope_flags())
+}
+
+/// Returns the flags of `history`, `diff` or `undo` that apply with a remote store, without the global ones.
+pub fn past_flags(command: &str) -> Vec<Arg> {
+    let local: Vec<_> =
+        store_flag_names().filter(|name| name != "scratch-dir").chain(["schedule".into()]).collect();
+    let named = [history(), diff(), undo()].into_iter().filter(|found| found.name == command);
+    named
+        .flat_map(|found| found.flags)
+        .filter(|flag| !local.iter().any(|name| flag.get_id() == name))
+        .collect()
+}
+
+/// Returns the flags that `ETCDCTL_` variables set, as they do for the `backup` commands.
+pub(crate) fn store_flag_names() -> impl Iterator<Item = String> {
+    reader_flags().map(|flag| flag.get_id().to_string())
+}
+
+fn reader_flags() -> impl Iterator<Item = Arg> {
+    store_flags().into_iter().filter(|flag| flag.get_id() != "result-file")
+}
+
+fn source_flags() -> impl Iterator<Item = Arg> {
+    let own = [
+        switch("cluster-only", "Do not read a store"),
+        text("schedule", "", "Read only the backups and archive of this schedule"),
+        text("history", "", "Read this history of the store, even if it is another cluster's"),
+    ];
+    own.into_iter().chain(reader_flags())
+}
+
+fn summary_flags() -> [Arg; 3] {
+    [
+        boolean("prefix", true, "Select all keys with this prefix. With --prefix=false, select one key"),
+        switch("summary", "Show only the counts, and not each key"),
+        uint("depth", 1, "Segments after the prefix that form a group in the summary"),
+    ]
+}

@@ -1,0 +1,172 @@
+//! Prints the plan of an undo, and its result.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kvorum_undo::{Counts, Kind, Plan, Report, Skip, SkipReason, Write, summarize};
+use serde_json::{Value, json};
+
+use super::Context;
+use super::output::{self, Output, with_bytes};
+use crate::fail::Failure;
+
+pub(super) struct View<'a> {
+    context: &'a Context,
+    plan: &'a Plan,
+    destination: &'a [u8],
+    groups: BTreeMap<&'a [u8], Counts>,
+    warnings: &'a [String],
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(
+        context: &'a Context,
+        plan: &'a Plan,
+        destination: &'a [u8],
+        warnings: &'a [String],
+    ) -> Self {
+        let changes = plan.writes.iter().map(|write| (&write.key, write.kind()));
+        Self {
+            context,
+            plan,
+            destination,
+            groups: summarize(destination, context.count("depth"), changes),
+            warnings,
+        }
+    }
+
+    fn listed(&self) -> &'a [Write] {
+        if self.context.flags.bool("summary") { &[] } else { &self.plan.writes }
+    }
+
+    /// A confirmed plan has been reviewed, so its writes are not listed again.
+    pub(super) fn print_plan(&self, is_confirmed: bool) -> Result<(), Failure> {
+        let (Plan { id, desired, until_revision, skipped, .. }, mut out) = (self.plan, Output::default());
+        let listed = if is_confirmed { &[] } else { self.listed() };
+        for write in listed {
+            let size = write.desired.as_ref().map(|version| format!(" ({} bytes)", version.size));
+            out.line(format!(
+                "{:<6}  {}{}",
+                action(write),
+                output::key(&write.key),
+                size.unwrap_or_default()
+            ))?;
+        }
+        for Skip { key, reason } in skipped {
+            let reason = match reason {
+                SkipReason::HasLease => "it has a lease",
+                SkipReason::HadLease => "it had a lease",
+                SkipReason::ChangedLater => "it changed again later",
+            };
+            out.line(format!("skip    {} ({reason})", output::key(key)))?;
+        }
+        if !listed.is_empty() || !skipped.is_empty() {
+            out.line("")?;
+        }
+        out.summary(&self.groups, ["CREATE", "CHANGE", "DELETE"])?;
+        let (source, revision) = (output::key(&self.context.keys.name), desired.revision);
+        let mut goal = match (self.destination == self.context.keys.name, self.is_other_cluster()) {
+            (true, false) => format!("return {source} to revision {revision}"),
+            (_, is_other) => {
+                let cluster = if is_other { " in the other cluster" } else { "" };
+                format!(
+                    "make {}{cluster} a copy of {source} at revision {revision}",
+                    output::key(self.destination)
+                )
+            }
+        };
+        goal.extend(until_revision.map(|until| format!(", for the changes up to revision {until}")));
+        let Counts { created, changed, deleted } = output::total(&self.groups);
+        out.line(format!(
+            "Plan {id}: {goal}.\n{created} to create, {changed} to change, {deleted} to delete, {} skipped.",
+            skipped.len()
+        ))?;
+        out.flush()
+    }
+
+    /// Returns what the user must know before the first write.
+    pub(super) fn caution(&self) -> String {
+        let cluster = if self.is_other_cluster() { " against the other cluster" } else { "" };
+        format!(
+            "The undo is not atomic: clients see its transactions one by one. To reverse it, run this{cluster}:\n  {}\n",
+            self.reverse_command()
+        )
+    }
+
+    fn reverse_command(&self) -> String {
+        let (context, prefix) = (self.context, output::shell_word(self.destination));
+        let command = if self.is_other_cluster() { "kvorumctl undo" } else { &context.undo_command };
+        let mut flags = format!("--to-revision {}", self.plan.id.revision);
+        flags.extend((!context.keys.is_prefix).then_some(" --prefix=false"));
+        flags.extend(context.flags.bool("include-leased").then_some(" --include-leased"));
+        match prefix.starts_with('-') {
+            true => format!("{command} {flags} -- {prefix}"),
+            false => format!("{command} {prefix} {flags}"),
+        }
+    }
+
+    fn is_other_cluster(&self) -> bool {
+        self.context.flags.changed("dest-endpoints")
+    }
+
+    pub(super) fn print_report(&self, report: &Report) -> Result<(), Failure> {
+        let mut out = Output::default();
+        for key in &report.conflicts {
+            out.line(format!("conflict  {} (it changed after the plan was made)", output::key(key)))?;
+        }
+        for key in &report.too_large {
+            out.line(format!("failed    {} (its transaction exceeds the request limit)", output::key(key)))?;
+        }
+        let mut line = format!("Wrote {} of {}.", report.written, output::keys(self.plan.writes.len()));
+        if report.already_done > 0 {
+            line += &format!(" Already done: {}.", output::keys(report.already_done));
+        }
+        if report.changed_outside_plan > 0 {
+            let keys = output::keys(report.changed_outside_plan);
+            line += &format!(" Changed since the plan, but not part of it: {keys}.");
+        }
+        out.line(line)?;
+        out.flush()
+    }
+
+    pub(super) fn print_json(&self, report: Option<&Report>) -> Result<(), Failure> {
+        let Plan { id, desired, until_revision, writes, skipped } = self.plan;
+        let skipped =
+            skipped.iter().map(|skip| with_bytes(json!({ "reason": skip.reason }), "key", &skip.key));
+        let mut head = json!({
+            "planId": id.to_string(),
+            "planRevision": id.revision,
+            "toRevision": desired.revision,
+            "untilRevision": until_revision,
+            "total": output::total(&self.groups),
+            "summary": output::summary_json(&self.groups),
+            "skipped": Value::from_iter(skipped),
+            "warnings": self.warnings,
+        });
+        if let Some(report) = report {
+            let keys =
+                |keys: &[Bytes]| Value::from_iter(keys.iter().map(|key| with_bytes(json!({}), "key", key)));
+            head["result"] = json!({
+                "written": report.written,
+                "alreadyDone": report.already_done,
+                "conflicts": keys(&report.conflicts),
+                "tooLarge": keys(&report.too_large),
+                "remaining": writes.len() - report.handled(),
+                "changedOutsidePlan": report.changed_outside_plan,
+            });
+        }
+        let items = self.listed().iter().map(|write| {
+            let size = write.desired.as_ref().map_or(0, |version| version.size);
+            Ok(with_bytes(json!({ "action": action(write), "size": size }), "key", &write.key))
+        });
+        Output::default().json(&head, "writes", items)
+    }
+}
+
+fn action(write: &Write) -> &'static str {
+    match write.kind() {
+        Kind::Created => "create",
+        Kind::Changed => "change",
+        Kind::Deleted => "delete",
+    }
+}

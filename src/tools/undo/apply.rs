@@ -1,0 +1,248 @@
+//! Applies a plan in bounded transactions at a bounded rate.
+//!
+//! Every write is guarded by the key's revision in the plan. So a transaction can be sent again if its outcome is
+//! unknown, and so can a whole plan. A key that fails its guard is done if it has the desired value, and is otherwise
+//! a conflict.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_client::{Code, Error};
+use kvorum_core::transfer::{FailureReason as Reason, TransferError};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_transfer::feed::is_denied;
+use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pb::request_op::Request;
+use pb::response_op::Response;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::cluster::{Cluster, is_too_large};
+use crate::{Drift, Plan, Result, State, Undo, Version, Write};
+
+/// A third of etcd's default limit. A larger value is sent alone.
+const TRANSACTION_BYTES: u64 = 512 << 10;
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Outlasts an election or the restart of a member.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// Absent for no limit.
+    pub keys_per_second: Option<u64>,
+    /// It is lowered if the server has a lower limit.
+    pub keys_per_transaction: usize,
+}
+
+/// What has become of a plan's writes so far.
+#[derive(Debug, Default)]
+pub struct Report {
+    pub written: usize,
+    /// These keys were as desired already, usually because of an earlier run.
+    pub already_done: usize,
+    /// The keys that changed after the plan was made.
+    pub conflicts: Vec<Bytes>,
+    /// The keys whose guarded write exceeds the request limit.
+    pub too_large: Vec<Bytes>,
+    /// How many keys of the destination changed after the plan was made, but have no write in it.
+    pub changed_outside_plan: usize,
+}
+
+impl Report {
+    pub fn handled(&self) -> usize {
+        self.written + self.already_done + self.conflicts.len() + self.too_large.len()
+    }
+
+    fn add_changed(&mut self, write: &Write, current: Option<&Version>) {
+        if write.is_done(current) {
+            self.already_done += 1;
+        } else {
+            self.conflicts.push(write.key.clone());
+        }
+    }
+}
+
+/// Keeps `report` current, so the future can be dropped. One more transaction may have been applied then.
+pub async fn apply(
+    undo: &mut Undo,
+    plan: &Plan,
+    mut drift: Drift,
+    pace: Pace,
+    report: &mut Report,
+    progress: impl Fn(u64, u64),
+) -> Result<()> {
+    let mut queue = VecDeque::new();
+    for write in &plan.writes {
+        match drift.0.remove(&write.key) {
+            Some(change) => report.add_changed(write, Some(&change)),
+            None => queue.push_back(write),
+        }
+    }
+    report.changed_outside_plan = drift.0.len();
+    let per_second = pace.keys_per_second.and_then(|rate| usize::try_from(rate).ok());
+    let mut writer = Writer {
+        cluster: &undo.target().cluster,
+        values: &plan.desired,
+        queue,
+        keys_max: pace.keys_per_transaction.min(per_second.unwrap_or(usize::MAX)).max(1),
+        bytes_max: TRANSACTION_BYTES,
+    };
+    let mut next_start = Instant::now();
+    while !writer.queue.is_empty() {
+        sleep_until(next_start).await;
+        let (start, batch) = (Instant::now(), writer.next_batch());
+        let pause = pace.keys_per_second.map_or(0.0, |rate| batch.len() as f64 / rate as f64);
+        next_start = start + Duration::from_secs_f64(pause);
+        writer.send(batch, report).await?;
+        progress(report.handled() as u64, plan.writes.len() as u64);
+    }
+    Ok(())
+}
+
+struct Writer<'a> {
+    cluster: &'a Cluster,
+    values: &'a State,
+    queue: VecDeque<&'a Write>,
+    keys_max: usize,
+    bytes_max: u64,
+}
+
+impl<'a> Writer<'a> {
+    fn next_batch(&mut self) -> Vec<&'a Write> {
+        let mut bytes = 0;
+        let fitting = self.queue.iter().take(self.keys_max).take_while(|write| {
+            bytes += request_bytes(write);
+            bytes <= self.bytes_max
+        });
+        let count = fitting.count().max(1);
+        self.queue.drain(..count).collect()
+    }
+
+    /// Returns the writes that must be tried again to the queue.
+    async fn send(&mut self, batch: Vec<&'a Write>, report: &mut Report) -> Result<()> {
+        let request = transaction(&batch, self.values)?;
+        let again = match retry(async || self.cluster.client.txn(&request).await).await {
+            Ok(response) if response.succeeded => {
+                report.written += batch.len();
+                Vec::new()
+            }
+            Ok(response) => self.sort_out(batch, &response, report).await?,
+            Err(error) if batch.len() > 1 && has_too_many_operations(&error) => {
+                self.keys_max = batch.len() / 2;
+                batch
+            }
+            Err(error) if batch.len() > 1 && is_too_large(&error) => {
+                self.bytes_max = batch.iter().map(|write| request_bytes(write)).sum::<u64>() / 2;
+                batch
+            }
+            Err(error) if is_too_large(&error) => {
+                report.too_large.push(batch[0].key.clone());
+                Vec::new()
+            }
+            Err(error) => return Err(write_error(error)),
+        };
+        again.into_iter().rev().for_each(|write| self.queue.push_front(write));
+        Ok(())
+    }
+
+    /// Reports the writes whose guards failed, and returns the others.
+    async fn sort_out(
+        &self,
+        batch: Vec<&'a Write>,
+        response: &pb::TxnResponse,
+        report: &mut Report,
+    ) -> Result<Vec<&'a Write>> {
+        let revision_of = |index: usize| match &response.responses.get(index)?.response {
+            Some(Response::ResponseRange(range)) => {
+                Some(range.kvs.first().map_or(0, |pair| pair.mod_revision))
+            }
+            _ => None,
+        };
+        let (count, mut unchanged) = (batch.len(), Vec::new());
+        for (index, write) in batch.into_iter().enumerate() {
+            if revision_of(index) == Some(write.expected_revision) {
+                unchanged.push(write);
+            } else {
+                let current =
+                    retry(async || self.cluster.get(&write.key, 0).await).await.map_err(write_error)?;
+                report.add_changed(write, current.as_ref());
+            }
+        }
+        if unchanged.len() == count {
+            return Err(Reason::ClusterUnavailable
+                .error("a transaction failed although none of its keys had changed"));
+        }
+        Ok(unchanged)
+    }
+}
+
+/// The key appears in the comparison and in both branches.
+fn request_bytes(write: &Write) -> u64 {
+    3 * write.key.len() as u64 + write.desired.as_ref().map_or(0, |version| version.size) + 48
+}
+
+/// The transaction is not nested, because etcd does not count nested puts against its space quota.
+fn transaction(batch: &[&Write], values: &State) -> Result<pb::TxnRequest> {
+    let mut request = pb::TxnRequest::default();
+    for Write { key, expected_revision, desired } in batch {
+        request.compare.push(pb::Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Mod.into(),
+            key: key.clone(),
+            target_union: Some(TargetUnion::ModRevision(*expected_revision)),
+            ..Default::default()
+        });
+        let write = match desired {
+            Some(version) => Request::RequestPut(pb::PutRequest {
+                key: key.clone(),
+                value: values.value(version)?,
+                ..Default::default()
+            }),
+            None => {
+                Request::RequestDeleteRange(pb::DeleteRangeRequest { key: key.clone(), ..Default::default() })
+            }
+        };
+        request.success.push(pb::RequestOp { request: Some(write) });
+        // A single write needs no read to show which guard failed, and may need the space.
+        if batch.len() > 1 {
+            let read = pb::RangeRequest { key: key.clone(), keys_only: true, ..Default::default() };
+            request.failure.push(pb::RequestOp { request: Some(Request::RequestRange(read)) });
+        }
+    }
+    Ok(request)
+}
+
+async fn retry<T>(call: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+    let start = Instant::now();
+    loop {
+        match call().await {
+            Err(error) if is_transient(&error) && start.elapsed() < RETRY_TIME => sleep(RETRY_DELAY).await,
+            result => return result,
+        }
+    }
+}
+
+fn is_transient(error: &Error) -> bool {
+    match error {
+        Error::Deadline { .. } | Error::Unreachable { .. } => true,
+        Error::Answered { code, text, .. } => {
+            matches!(
+                code,
+                Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Internal | Code::Cancelled
+            ) || text.contains("too many requests")
+        }
+        _ => false,
+    }
+}
+
+fn has_too_many_operations(error: &Error) -> bool {
+    error.text().is_some_and(|text| text.contains("too many operations"))
+}
+
+fn write_error(error: Error) -> TransferError {
+    if is_denied(&error) {
+        return Reason::ClusterAccessDenied
+            .error(format!("cannot write the keys: {error}; use a user who may read and write all of them"));
+    }
+    Reason::ClusterUnavailable.error(format!("cannot write to the cluster: {error}"))
+}

@@ -1,0 +1,409 @@
+//! The past of one cluster: its own revisions, and those in a store once it has compacted them.
+//!
+//! A read is exact or fails. The store is opened only if the cluster cannot answer, so permissions on the keys are
+//! enough until then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use kvorum_backup::past::{ClusterIdentity, Inventory, Outline};
+use kvorum_client::Client;
+use kvorum_core::transfer::{FailureReason as Reason, TransferError};
+use kvorum_transfer::feed::is_denied;
+use serde::de::DeserializeOwned;
+
+use crate::cluster::{Cluster, is_compacted, read_error};
+use crate::lineage::{self, Branch, Evidence};
+use crate::store::{Item, Request};
+use crate::{Coverage, Keys, Kind, Received, Result, Revisions, Searched, State, Store, Version};
+
+const CONCURRENT_READS: usize = 8;
+/// More would not fit in a message.
+const LISTED_MAX: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Point {
+    Now,
+    Revision(i64),
+    Time(Timestamp),
+}
+
+pub struct Past {
+    pub(crate) cluster: Cluster,
+    store: Option<Store>,
+    /// The history that the user selected. It need not be the cluster's.
+    selected: Option<String>,
+    lineage: Option<Result<Rc<Lineage>>>,
+    scratch: PathBuf,
+    pub warnings: Vec<String>,
+}
+
+struct Lineage {
+    inventory: Inventory,
+    branches: Vec<Branch>,
+    /// The selected history is not known to be the cluster's, so its revisions are read only from the store.
+    is_foreign: bool,
+}
+
+impl Past {
+    /// Fails unless the user may read the keys. `history` selects one of the store's histories.
+    pub async fn open(
+        client: Client,
+        keys: &Keys,
+        store: Option<Store>,
+        history: Option<String>,
+        scratch: PathBuf,
+    ) -> Result<Self> {
+        let cluster = Cluster::open(client, &keys.range()).await?;
+        Ok(Self { cluster, store, selected: history, lineage: None, scratch, warnings: Vec::new() })
+    }
+
+    /// Closes the store. Later reads use only the cluster.
+    pub fn release(&mut self) {
+        self.store = None;
+    }
+
+    pub(crate) fn has_store(&self) -> bool {
+        self.store.is_some()
+    }
+
+    /// Returns whether the store can be read without starting a remote one.
+    pub(crate) fn is_store_at_hand(&self) -> bool {
+        self.store.as_ref().is_some_and(|store| !store.is_remote() || self.lineage.is_some())
+    }
+
+    pub(crate) fn warn(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    pub(crate) async fn is_foreign(&mut self) -> Result<bool> {
+        Ok(self.selected.is_some() && self.lineage().await?.is_foreign)
+    }
+
+    /// Returns the last revision that a point other than [`Point::Now`] can have.
+    pub(crate) async fn last_revision(&mut self) -> Result<i64> {
+        if !self.is_foreign().await? {
+            return Ok(self.cluster.start.revision);
+        }
+        Ok(self
+            .lineage()
+            .await?
+            .branches
+            .iter()
+            .map(|branch| branch.outline.last_revision)
+            .max()
+            .unwrap_or(0))
+    }
+
+    pub(crate) async fn resolve(&mut self, point: Point) -> Result<i64> {
+        let revision = match point {
+            Point::Now => return Ok(self.cluster.start.revision),
+            Point::Revision(revision) => revision,
+            Point::Time(time) => self.revision_at(time).await?,
+        };
+        match self.last_revision().await? {
+            last if revision > last => Err(Reason::TargetOutsideWindow
+                .error(format!("revision {revision} does not exist; the last revision is {last}"))),
+            _ => Ok(revision),
+        }
+    }
+
+    /// Returns the keys with their values at a point.
+    pub async fn state(&mut self, keys: &Keys, point: Point) -> Result<State> {
+        let revision = self.resolve(point).await?;
+        if point != Point::Now && self.is_foreign().await? {
+            return self.read_stored(keys, revision).await;
+        }
+        self.read_own(keys, revision, true).await
+    }
+
+    /// Returns the keys at one of the cluster's own revisions, whichever history is selected.
+    pub(crate) async fn read_own(&mut self, keys: &Keys, revision: i64, needs_values: bool) -> Result<State> {
+        let range = keys.range();
+        let mut state = State::new(revision, needs_values.then_some(&self.scratch).map(PathBuf::as_path));
+        if self.cluster.read(&range, revision, |pair| state.add(pair)).await? {
+            return Ok(state);
+        }
+        if !self.has_store() || self.is_foreign().await? {
+            let first = self.cluster.first_readable(revision).await?;
+            return Err(Reason::TargetOutsideWindow.error(format!(
+                "revision {revision} has been compacted, and the cluster's history starts at revision {first}; set \
+                 --store to read from its backups"
+            )));
+        }
+        state = self.read_stored(keys, revision).await?;
+        // A key that is as old as the revision must be in the stored state.
+        let check = |pair: &_| {
+            let found = Version::of(pair);
+            let is_consistent = match state.get(&found.key) {
+                _ if found.create_revision > revision => true,
+                Some(stored) if found.revision <= revision => *stored == found,
+                Some(stored) => {
+                    stored.create_revision == found.create_revision && stored.version < found.version
+                }
+                None => false,
+            };
+            if is_consistent { Ok(()) } else { Err(contradiction(&found, revision)) }
+        };
+        self.cluster.read(&range, 0, check).await?;
+        Ok(state)
+    }
+
+    async fn read_stored(&mut self, keys: &Keys, revision: i64) -> Result<State> {
+        let lineage = self.lineage().await?;
+        for branch in lineage.branches.iter().filter(|branch| revision <= branch.last) {
+            let mut state = State::new(revision, Some(&self.scratch));
+            let request =
+                Request::State { history: branch.outline.id.clone(), range: keys.range(), revision };
+            let add = |item| if let Item::Pair(pair) = item { state.add(&pair) } else { Ok(()) };
+            match self.ask::<()>(request, add).await {
+                Err(error) if error.reason == Reason::TargetOutsideWindow => continue,
+                result => result?,
+            }
+            self.note_use(branch, revision);
+            return Ok(state);
+        }
+        Err(lineage.refuse(format!("revision {revision} is neither in the cluster nor in the store")))
+    }
+
+    async fn revision_at(&mut self, time: Timestamp) -> Result<i64> {
+        if !self.has_store() {
+            return Err(Reason::InvalidArgument.error(
+                "the cluster does not record the times of revisions; set --store to a store with its archive, or use a \
+                 revision that `history` or `diff` shows",
+            ));
+        }
+        let lineage = self.lineage().await?;
+        for branch in lineage.branches.iter().rev() {
+            let Outline { id, last_revision, last_time, .. } = &branch.outline;
+            // An idle cluster is archived with a delay, but has not changed since.
+            let is_idle = !lineage.is_foreign
+                && (branch.last, *last_revision) == (i64::MAX, self.cluster.start.revision)
+                && (*last_time..=Timestamp::now()).contains(&time);
+            let revision = match self.ask(Request::RevisionAt { history: id.clone(), time }, |_| Ok(())).await
+            {
+                Err(error) if error.reason == Reason::TargetOutsideWindow && is_idle => *last_revision,
+                Err(error) if error.reason == Reason::TargetOutsideWindow => continue,
+                revision => revision?,
+            };
+            if revision > branch.last {
+                return Err(Reason::TargetOutsideWindow.error(format!(
+                    "time {time} is revision {revision} of history {id}, but this cluster has that history only up to \
+                     revision {}; add --history={id} to read it anyway",
+                    branch.last
+                )));
+            }
+            self.note_use(branch, revision);
+            return Ok(revision);
+        }
+        Err(lineage.refuse(format!("no archive has the revision at time {time}")))
+    }
+
+    /// Visits the changes that the cluster has. [`Self::search_store`] can fill the gaps.
+    pub(crate) async fn search_cluster(
+        &mut self,
+        keys: &Keys,
+        revisions: Revisions,
+        visit: &mut impl FnMut(Version),
+    ) -> Result<Coverage> {
+        let mut coverage = Coverage::new(revisions);
+        if !self.is_foreign().await? {
+            self.cluster.search(&keys.range(), &mut coverage, visit).await?;
+        }
+        Ok(coverage)
+    }
+
+    /// Visits the changes that the store has in the gaps. A version in a gap that remains can be visited twice.
+    pub(crate) async fn search_store(
+        &mut self,
+        keys: &Keys,
+        coverage: &mut Coverage,
+        visit: &mut impl FnMut(Version),
+    ) -> Result<()> {
+        if !self.has_store() || coverage.gaps().is_empty() {
+            return Ok(());
+        }
+        let lineage = self.lineage().await?;
+        if lineage.branches.is_empty() {
+            self.warn(lineage.describe());
+        }
+        for branch in &lineage.branches {
+            for Revisions { first, last } in
+                coverage.gaps().into_iter().filter(|gap| gap.first <= branch.last)
+            {
+                let (history, last) = (branch.outline.id.clone(), last.min(branch.last));
+                let request = Request::Changes { history, range: keys.range(), first, last };
+                let searched: Vec<Searched> = self.ask_versions(request, &mut *visit).await?;
+                self.note_use(branch, searched.last().map_or(0, |part| part.last));
+                coverage.add(searched);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the times of those revisions that an archive has. A failure is only a warning.
+    pub(crate) async fn times(&mut self, revisions: BTreeSet<i64>) -> BTreeMap<i64, Received> {
+        let mut times = BTreeMap::new();
+        if !self.has_store() || revisions.is_empty() {
+            return times;
+        }
+        let read = async {
+            for branch in &self.lineage().await?.branches {
+                let missing =
+                    revisions.range(..=branch.last).filter(|revision| !times.contains_key(*revision));
+                let request = Request::Times {
+                    history: branch.outline.id.clone(),
+                    revisions: missing.copied().collect(),
+                };
+                let found: BTreeMap<i64, Received> = self.ask(request, |_| Ok(())).await?;
+                self.note_use(branch, found.keys().next_back().copied().unwrap_or(0));
+                times.extend(found);
+            }
+            Result::<()>::Ok(())
+        };
+        if let Err(error) = read.await {
+            self.warn(format!("the times of revisions are missing: {error}"));
+        }
+        times
+    }
+
+    fn note_use(&mut self, branch: &Branch, revision: i64) {
+        if revision > branch.proven {
+            self.warn(format!(
+                "history {} in the store has this cluster's identity, but its last writes cannot be compared with the \
+                 cluster. If the cluster was recreated or rolled back since its last backup, the data is from before that",
+                branch.outline.id
+            ));
+        }
+    }
+
+    async fn ask<T: DeserializeOwned>(
+        &mut self,
+        request: Request,
+        visit: impl FnMut(Item) -> Result<()>,
+    ) -> Result<T> {
+        let store =
+            self.store.as_mut().ok_or_else(|| Reason::InvalidArgument.error("--history needs --store"))?;
+        store.ask(request, visit).await
+    }
+
+    async fn ask_versions<T: DeserializeOwned>(
+        &mut self,
+        request: Request,
+        mut visit: impl FnMut(Version),
+    ) -> Result<T> {
+        let visit = |item| {
+            if let Item::Version(version) = item {
+                visit(version);
+            }
+            Ok(())
+        };
+        self.ask(request, visit).await
+    }
+
+    async fn lineage(&mut self) -> Result<Rc<Lineage>> {
+        if let Some(known) = &self.lineage {
+            return known.clone();
+        }
+        let found = self.find_lineage().await.map(Rc::new);
+        self.lineage.insert(found).clone()
+    }
+
+    async fn find_lineage(&mut self) -> Result<Lineage> {
+        let inventory: Inventory = self.ask(Request::Inventory, |_| Ok(())).await?;
+        let identity = ClusterIdentity::read(&self.cluster.client, self.cluster.head().await?).await?;
+        let (selected, mut candidates) = (self.selected.clone(), Vec::new());
+        for history in inventory.histories.iter().filter(|history| identity.may_own(history)) {
+            if selected.as_ref().is_none_or(|id| *id == history.id) {
+                candidates.push((history, self.compare(history).await?));
+            }
+        }
+        let is_foreign = selected.is_some() && !matches!(candidates[..], [(_, Evidence::Confirmed)]);
+        let branches = match selected.filter(|_| is_foreign) {
+            None => lineage::choose(&inventory.histories, &candidates, identity.restored_from)?,
+            Some(id) => {
+                let outline =
+                    inventory.histories.iter().find(|history| history.id == id).ok_or_else(|| {
+                        Reason::BackupNotFound.error(format!(
+                            "the store has no history {id}; `kvorumctl backup list` shows the IDs"
+                        ))
+                    })?;
+                vec![Branch { outline: outline.clone(), last: i64::MAX, proven: i64::MAX }]
+            }
+        };
+        Ok(Lineage { inventory, branches, is_foreign })
+    }
+
+    /// Compares the last writes of a history with the cluster, as far as the user may read their keys.
+    async fn compare(&mut self, history: &Outline) -> Result<Evidence> {
+        let (request, mut newest) = (Request::Newest { history: history.id.clone() }, Vec::new());
+        match self.ask_versions::<()>(request, |version| newest.push(version)).await {
+            // Damage at the end of a history must not hide its earlier points.
+            Err(error) if error.reason == Reason::BackupCorrupt => return Ok(Evidence::UpTo(0)),
+            result => result?,
+        }
+        let puts = newest.iter().filter(|version| version.kind() != Kind::Deleted);
+        let last_put = puts.map(|version| version.revision).max().unwrap_or(0);
+        let (cluster, compacted) = (&self.cluster, self.cluster.first_readable(1).await?);
+        let reads = stream::iter(newest).map(async |stored| {
+            match cluster.get(&stored.key, stored.revision.max(compacted)).await {
+                Ok(found) => Ok(Some((stored, found))),
+                Err(error) if is_denied(&error) || is_compacted(&error) => Ok(None),
+                Err(error) => Err(read_error(error)),
+            }
+        });
+        let comparisons: Vec<_> = reads.buffered(CONCURRENT_READS).try_collect().await?;
+        Ok(lineage::weigh(&Vec::from_iter(comparisons.into_iter().flatten()), last_put, compacted))
+    }
+}
+
+impl Lineage {
+    fn refuse(&self, problem: String) -> TransferError {
+        Reason::TargetOutsideWindow.error(format!("{problem}; {}", self.describe()))
+    }
+
+    /// Lists the newest points that can be read, and the histories that were not used.
+    fn describe(&self) -> String {
+        let mut points = Vec::new();
+        for Branch { outline, last, .. } in self.branches.iter().rev() {
+            let windows = outline.windows.iter().rev().filter(|window| window.start_revision <= *last);
+            points.extend(windows.take(LISTED_MAX).map(|window| {
+                let revisions =
+                    Revisions { first: window.start_revision, last: window.end_revision.min(*last) };
+                format!("an archive of {revisions} ({:.0} to {:.0})", window.start_time, window.end_time)
+            }));
+            let backups =
+                outline.backups.iter().rev().filter(|(revision, _)| revision <= last).take(LISTED_MAX);
+            points.extend(
+                backups.map(|(revision, time)| format!("a backup at revision {revision} ({time:.0})")),
+            );
+        }
+        points.truncate(2 * LISTED_MAX);
+        let mut text = match points.is_empty() {
+            true => "the store has no data of this cluster".to_owned(),
+            false => format!("the store has {}", points.join(", ")),
+        };
+        let is_unused = |id: &&str| self.branches.iter().all(|branch| branch.outline.id != *id);
+        let ids = self.inventory.histories.iter().map(|history| history.id.as_str());
+        let others: Vec<_> = ids.filter(is_unused).take(2 * LISTED_MAX).collect();
+        if !others.is_empty() {
+            text += &format!(". To read another of its histories, set --history to {}", others.join(" or "));
+        }
+        text.extend(self.inventory.problem.iter().map(|problem| format!(". Also, {problem}")));
+        text
+    }
+}
+
+fn contradiction(found: &Version, revision: i64) -> TransferError {
+    Reason::AmbiguousHistory.error(format!(
+        "the store's revision {revision} is not this cluster's: it contradicts key \"{}\" of revision {}. The cluster \
+         may have been recreated or rolled back. To read the store's data anyway, select its history with --history",
+        found.key.escape_ascii(),
+        found.revision
+    ))
+}

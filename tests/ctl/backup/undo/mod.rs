@@ -1,0 +1,124 @@
+//! `kvorumctl history`, `diff` and `undo`, each against Kvorum and etcd.
+
+mod cluster;
+mod store;
+
+use std::collections::BTreeMap;
+use std::process::{Output, Stdio};
+
+use bytes::Bytes;
+use kvorum::proto::etcdserverpb as pb;
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::LIMIT;
+use super::fixture::{Store, keys_as_root, prepare, root, start};
+use crate::common::bench::{Bench, Turn, our_story};
+use crate::common::member::Member;
+use crate::common::programs::program;
+use crate::common::tools::etcd;
+
+/// Runs commands with the flags and variables of a [`Store`].
+#[derive(Clone)]
+pub(super) struct Ctl<'a>(pub Store<'a>);
+
+impl<'a> Ctl<'a> {
+    fn without_store(bench: &'a Bench, member: &Member) -> Self {
+        Self(Store { flags: Vec::new(), ..Store::directory(bench).at(member) })
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let Store { bench, flags, environment } = &self.0;
+        let is_for_writers =
+            |flag: &&String| flag.starts_with("--encrypt-to") || flag.starts_with("--digest-key");
+        let mut command = Command::new(program("kvorumctl"));
+        command.args(line.split(' ')).args(flags.iter().filter(|flag| !is_for_writers(flag)));
+        command.env_clear().envs(environment.clone()).current_dir(bench.folder());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command
+    }
+
+    async fn run(&self, line: &str) -> Output {
+        self.command(line).output().await.unwrap()
+    }
+
+    async fn text(&self, line: &str) -> String {
+        let output = self.run(line).await;
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Returns the result, or else standard error.
+    pub(super) async fn try_json(&self, line: &str) -> Result<Value, String> {
+        let output = self.run(&format!("{line} -w json")).await;
+        match output.status.success() {
+            true => Ok(serde_json::from_slice(&output.stdout).unwrap()),
+            false => Err(String::from_utf8(output.stderr).unwrap()),
+        }
+    }
+
+    async fn json(&self, line: &str) -> Value {
+        self.try_json(line).await.unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    async fn fails(&self, line: &str, expected: &str) {
+        let output = self.run(line).await;
+        let is_expected = String::from_utf8_lossy(&output.stderr).contains(expected);
+        assert!(!output.status.success() && is_expected, "{line}: {output:?}");
+    }
+
+    /// Makes a plan, and returns the line that confirms it.
+    pub(super) async fn try_plan(&self, line: &str) -> Result<String, String> {
+        let plan = self.try_json(&format!("{line} --dry-run")).await?;
+        Ok(format!("{line} --confirm={}", plan["planId"].as_str().unwrap()))
+    }
+
+    async fn plan(&self, line: &str) -> String {
+        self.try_plan(line).await.unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    async fn undo(&self, line: &str) -> Value {
+        self.json(&self.plan(line).await).await
+    }
+}
+
+fn on_both(flags: &[&str], test: impl AsyncFn(&Bench, Member)) {
+    for is_etcd in [false, true] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let mut member = prepare(bench, &if is_etcd { etcd() } else { bench.server.clone() });
+            member.flags.extend(flags.iter().map(ToString::to_string));
+            let member = start(member).await;
+            bench.note(if is_etcd { "the server is etcd" } else { "the server is Kvorum" });
+            if !is_etcd {
+                member.wait_for_level(kvorum::feature::FeatureLevel::LATEST).await;
+            }
+            test(bench, member).await;
+        });
+    }
+}
+
+async fn set(member: &Member, key: &str, value: impl AsRef<[u8]>) -> i64 {
+    set_with_lease(member, key, value, 0).await
+}
+
+async fn set_with_lease(member: &Member, key: &str, value: impl AsRef<[u8]>, lease: i64) -> i64 {
+    let (key, value) = (key.to_owned().into(), Bytes::copy_from_slice(value.as_ref()));
+    let request = pb::PutRequest { key, value, lease, ..Default::default() };
+    root(member).put(&request).await.unwrap().header.unwrap().revision
+}
+
+async fn values(member: &Member) -> BTreeMap<Bytes, Bytes> {
+    keys_as_root(member).await.into_iter().map(|pair| (pair.key, pair.value)).collect()
+}
+
+/// Returns all keys as `KEY=VALUE KEY=VALUE`.
+async fn contents(member: &Member) -> String {
+    let describe = |(key, value): (Bytes, Bytes)| format!("{}={}", key.escape_ascii(), value.escape_ascii());
+    Vec::from_iter(values(member).await.into_iter().map(describe)).join(" ")
+}
+
+/// Returns some fields of each element, as `A:B A:B`.
+fn columns(list: &Value, fields: &[&str]) -> String {
+    let row = |item: &Value| Vec::from_iter(fields.iter().map(|field| item[field].to_string())).join(":");
+    Vec::from_iter(list.as_array().unwrap().iter().map(row)).join(" ").replace('"', "")
+}
