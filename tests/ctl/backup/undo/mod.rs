@@ -29,10 +29,8 @@ impl<'a> Ctl<'a> {
 
     fn command(&self, line: &str) -> Command {
         let Store { bench, flags, environment } = &self.0;
-        let is_for_writers =
-            |flag: &&String| flag.starts_with("--encrypt-to") || flag.starts_with("--digest-key");
         let mut command = Command::new(program("kvorumctl"));
-        command.args(line.split(' ')).args(flags.iter().filter(|flag| !is_for_writers(flag)));
+        command.args(line.split(' ')).args(flags);
         command.env_clear().envs(environment.clone()).current_dir(bench.folder());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         command
