@@ -55,7 +55,7 @@ pub struct Saved {
     /// The store shows no drill with any of the backup's keys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undrilled: bool,
-    /// These explain the last two fields, and could overflow a termination message.
+    /// These could overflow a termination message.
     #[serde(skip)]
     pub warnings: Vec<String>,
 }
@@ -89,8 +89,22 @@ pub async fn save(
         }
         result => result?,
     };
+    let plaintext = warn_if_no_longer_encrypted(&catalog, &manifest);
     let result = save.finish(catalog, manifest.clone()).await;
-    Ok(save.report(&manifest, result).await)
+    let mut saved = save.report(&manifest, result).await;
+    saved.warnings.extend(plaintext);
+    Ok(saved)
+}
+
+/// A forgotten flag is more likely than the wish to stop encrypting.
+fn warn_if_no_longer_encrypted(catalog: &Catalog, new: &Manifest) -> Option<String> {
+    let previous = &catalog.backups.last()?.manifest;
+    (previous.is_encrypted() && !new.is_encrypted()).then(|| {
+        format!(
+            "backup {} is not encrypted, although {} is; if that is a mistake, delete it and add --encrypt-to",
+            new.info.name, previous.info.name
+        )
+    })
 }
 
 struct Save<'a> {

@@ -86,7 +86,7 @@ fn each_private_key_restores_and_so_do_age_zstd_and_etcdutl() {
         execute(bench, tool("etcdutl"), &line).await;
         assert_eq!(keys(&start(etcd).await, 0).await, keys(&source, revision).await);
 
-        // Both programs also read each other's post-quantum files.
+        // The age program and kvorumctl also read each other's post-quantum files.
         let quantum = generate_with(bench, "quantum", "-pq ").await;
         store.ok(&format!("save --name=q{}", encrypt_to(&[&quantum]))).await;
         let snapshot = store.files("backups/q").into_iter().find(|file| file.extension().unwrap() == "age");
@@ -290,7 +290,8 @@ fn retention_keeps_the_last_backup_whose_ciphertext_is_intact() {
         }
         store.ok("prune --schedule=s --keep-last=1").await;
         assert_eq!(store.names().await, ["good", "bad"]);
-        store.ok("save --schedule=s --keep-last=1 --name=plain-again").await;
+        let stderr = store.stderr("save --schedule=s --keep-last=1 --name=plain-again").await;
+        assert!(stderr.contains("plain-again is not encrypted"), "{stderr}");
         assert_eq!(store.names().await, ["plain-again"]);
     });
 }
@@ -324,6 +325,7 @@ fn a_bad_key_is_refused_before_anything_is_written() {
         for command in ["save", "archive --schedule=s"] {
             for (flags, expected) in [
                 ("--encrypt-to=".to_owned(), "--encrypt-to is empty"),
+                (format!("--encrypt-to={recipient} --encrypt-to="), "--encrypt-to is empty"),
                 (
                     format!("--encrypt-to={recipient} --encrypt-to=key.key"),
                     "\"key.key\" is not an age public key",
@@ -336,5 +338,11 @@ fn a_bad_key_is_refused_before_anything_is_written() {
             }
         }
         assert!(!store.path("").exists());
+        assert!(
+            store
+                .fails("verify --identity-file=", Reason::InvalidArgument)
+                .await
+                .contains("--identity-file=")
+        );
     });
 }

@@ -53,20 +53,18 @@ pub(crate) fn store(flags: &Flags) -> Result<StoreConfig> {
 }
 
 fn identities(flags: &Flags) -> Result<Identities> {
-    Identities::read(flags.list("identity-file"))
+    Identities::read(flags.repeated("identity-file"))
 }
 
 /// Returns the store of a command that writes, and a warning about its keys.
 pub(super) fn store_for_writing(flags: &Flags) -> Result<(StoreConfig, Option<String>)> {
-    // An unset shell variable must not turn encryption off.
-    if flags.changed("encrypt-to") && flags.list("encrypt-to").is_empty() {
-        return Err(invalid(
-            "--encrypt-to is empty; set an age public key, or remove the flag to store plaintext",
-        ));
+    // An unset shell variable must not turn encryption off, or drop a recipient.
+    if flags.repeated("encrypt-to").iter().any(String::is_empty) {
+        return Err(invalid("--encrypt-to is empty; set an age public key, or remove the flag"));
     }
     let (config, digest_key_file) = (store(flags)?, flags.changed("digest-key-file"));
     let digest_key_file = digest_key_file.then(|| Path::new(flags.text("digest-key-file")));
-    let (keys, warning) = Keys::for_writing(flags.list("encrypt-to"), digest_key_file)?;
+    let (keys, warning) = Keys::for_writing(flags.repeated("encrypt-to"), digest_key_file)?;
     Ok((StoreConfig { keys, ..config }, warning))
 }
 

@@ -2,7 +2,7 @@
 
 use clap::Arg;
 
-use super::flags::{duration, int, list, path, switch, text};
+use super::flags::{duration, int, path, repeated, switch, text};
 use super::{Command, group, online};
 use crate::backup;
 
@@ -135,12 +135,11 @@ pub(super) fn store_flags() -> Vec<Arg> {
         ),
         text("sse", "", "S3 server-side encryption: AES256, aws:kms or aws:kms:dsse"),
         text("sse-kms-key-id", "", "KMS key for --sse=aws:kms or aws:kms:dsse"),
-        list(
+        repeated(
             "identity-file",
-            "",
+            "PATH",
             "File with private keys from age-keygen, to read encrypted data; can be repeated",
         )
-        .value_name("PATH")
         .value_hint(clap::ValueHint::FilePath),
         path("scratch-dir", "", "Directory for the uncompressed snapshot (default: $TMPDIR or /tmp)"),
         path("result-file", "", "Write the result or the failure to this file as JSON"),
@@ -149,7 +148,7 @@ pub(super) fn store_flags() -> Vec<Arg> {
 
 fn encryption_flags() -> [Arg; 2] {
     [
-        list("encrypt-to", "", "Encrypt to this age public key; can be repeated").value_name("RECIPIENT"),
+        repeated("encrypt-to", "RECIPIENT", "Encrypt to this age public key; can be repeated"),
         path(
             "digest-key-file",
             "",

@@ -164,6 +164,12 @@ pub(super) fn list(name: &'static str, default: &str, help: &'static str) -> Arg
     flag(name, "LIST", Value::List(split_list(default)), help)
 }
 
+/// Defines a flag with one value per occurrence. Unlike a [`list`], it keeps commas and empty values.
+pub(super) fn repeated(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    let parse = |text: &str| Ok::<_, String>(Value::List(vec![text.to_owned()]));
+    list(name, "", help).value_name(value_name).value_parser(parse)
+}
+
 /// Accepts any number of arguments. Each command counts them itself, to return etcdctl's error and exit code.
 pub(super) fn positionals() -> [Arg; 2] {
     let any = |id| {
@@ -263,6 +269,10 @@ impl Flags {
     pub(crate) fn list(&self, name: &str) -> &[String] {
         let Some(Value::List(values)) = self.values.get(name) else { undefined(name) };
         values
+    }
+
+    pub(crate) fn repeated(&self, name: &str) -> &[String] {
+        if self.changed(name) { self.list(name) } else { &[] }
     }
 
     /// Formats the value for `--debug`.
