@@ -17,6 +17,7 @@ use crate::{Coverage, Result, Searched, Source, Version};
 const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_FIRST: usize = 16;
 const PAGE_KEYS_MAX: usize = 2000;
+const SAMPLED_KEYS: i64 = 256;
 /// A larger page is refused, and requested again with fewer keys.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
@@ -81,6 +82,22 @@ impl Cluster {
     pub(crate) async fn get(&self, key: &Bytes, revision: i64) -> Result<Option<Version>, Error> {
         let request = pb::RangeRequest { key: key.clone(), revision, ..Default::default() };
         Ok(self.client.range(&request).await?.kvs.first().map(Version::of))
+    }
+
+    /// Returns a key that existed at `revision`, and preferably was written shortly before it. It looks only at the
+    /// first keys, because etcd loads every value for a filtered range. It finds none without permission for all keys.
+    pub(crate) async fn find_key_older_than(&self, revision: i64) -> Result<Option<Version>> {
+        let all = range_request(&KeyRange { start: vec![0], end: vec![0] }, 0);
+        let request = pb::RangeRequest { limit: SAMPLED_KEYS, keys_only: true, ..all };
+        let pairs = match self.client.range(&request).await {
+            Err(error) if is_denied(&error) => return Ok(None),
+            page => page.map_err(read_error)?.kvs,
+        };
+        let old = pairs.iter().filter(|pair| pair.create_revision <= revision);
+        match old.max_by_key(|pair| (pair.mod_revision <= revision, pair.mod_revision)) {
+            Some(pair) => self.get(&pair.key, 0).await.map_err(read_error),
+            None => Ok(None),
+        }
     }
 
     /// Visits the keys at a revision, or the current ones for 0. Returns false if the revision is compacted, which can

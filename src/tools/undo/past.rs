@@ -137,20 +137,15 @@ impl Past {
             )));
         }
         state = self.read_stored(keys, revision).await?;
-        // A key that is as old as the revision must be in the stored state.
-        let check = |pair: &_| {
-            let found = Version::of(pair);
-            let is_consistent = match state.get(&found.key) {
-                _ if found.create_revision > revision => true,
-                Some(stored) if found.revision <= revision => *stored == found,
-                Some(stored) => {
-                    stored.create_revision == found.create_revision && stored.version < found.version
-                }
-                None => false,
-            };
-            if is_consistent { Ok(()) } else { Err(contradiction(&found, revision)) }
-        };
-        self.cluster.read(&range, 0, check).await?;
+        self.cluster.read(&range, 0, |pair| check_consistent(&state, &Version::of(pair))).await?;
+        // The selected keys may all be gone. Another old key can still show that the history is not the cluster's.
+        if self.lineage().await?.branches.iter().any(|branch| revision > branch.proven)
+            && let Some(old) = self.cluster.find_key_older_than(revision).await?
+            && !range.contains(&old.key)
+        {
+            let key = Keys { name: old.key.to_vec(), is_prefix: false };
+            check_consistent(&self.read_stored(&key, revision).await?, &old)?;
+        }
         Ok(state)
     }
 
@@ -399,11 +394,22 @@ impl Lineage {
     }
 }
 
-fn contradiction(found: &Version, revision: i64) -> TransferError {
-    Reason::AmbiguousHistory.error(format!(
+/// Checks that a stored state has a key of the cluster that already existed at the state's revision.
+fn check_consistent(state: &State, found: &Version) -> Result<()> {
+    let revision = state.revision;
+    let is_consistent = match state.get(&found.key) {
+        _ if found.create_revision > revision => true,
+        Some(stored) if found.revision <= revision => stored == found,
+        Some(stored) => stored.create_revision == found.create_revision && stored.version < found.version,
+        None => false,
+    };
+    if is_consistent {
+        return Ok(());
+    }
+    Err(Reason::AmbiguousHistory.error(format!(
         "the store's revision {revision} is not this cluster's: it contradicts key \"{}\" of revision {}. The cluster \
          may have been recreated or rolled back. To read the store's data anyway, select its history with --history",
         found.key.escape_ascii(),
         found.revision
-    ))
+    )))
 }

@@ -5,8 +5,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::super::fixture::{ENABLE_AUTH, administer, compact, delete, keys, put, put_with, source};
-use super::{Ctl, columns, contents, on_both, set, set_with_lease, values};
+use super::{Ctl, LIMIT, columns, contents, on_both, set, set_with_lease, values};
+use crate::common::bench::{Turn, our_story};
+use crate::common::cluster::{Cluster, Plan};
 use crate::common::member::PATIENCE;
+use crate::common::tools::etcd;
 use crate::common::wait::{holds, until};
 use crate::tool::assert_contains;
 
@@ -251,5 +254,58 @@ fn a_tenant_moves_to_another_prefix_or_cluster_but_ciphertext_keeps_its_key() {
         set(&member, "a/1", "after the plan").await;
         ctl.json(&confirm).await;
         assert_eq!(contents(&other).await, "a/1=1 a/secret=k8s:enc:aesgcm:v1:key:data");
+    });
+}
+
+#[test]
+fn an_undo_outlasts_the_loss_of_the_leader() {
+    for is_etcd in [false, true] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let server = if is_etcd { etcd() } else { bench.server.clone() };
+            let mut cluster = Cluster::prepare(bench, Plan { server, members: 3, ..Plan::default() });
+            cluster.start().await;
+            let (leader, mut good) = (cluster.leadership().await.id, 0);
+            let urls =
+                Vec::from_iter(cluster.members.iter().map(|member| member.client_url.as_str())).join(",");
+            let ctl = Ctl(Ctl::without_store(bench, &cluster.members[0])
+                .0
+                .with_variable("ETCDCTL_ENDPOINTS", &urls));
+            for index in 0..30 {
+                good = put_with(&cluster.client(), &format!("k{index:02}"), 8).await;
+            }
+            let expected = values(&cluster.members[0]).await;
+            ctl.text("del k --prefix").await;
+            let confirm = ctl.plan(&format!("undo k --to-revision={good}")).await;
+            let child = ctl.command(&format!("{confirm} --rate=20 --max-txn-ops=1")).spawn().unwrap();
+            until("a transaction", PATIENCE, async || {
+                holds(!keys(&cluster.members[0], 0).await.is_empty(), ())
+            })
+            .await;
+            let mut survivor = 0;
+            for (index, member) in cluster.members.iter_mut().enumerate() {
+                if member.id().await == leader { member.kill() } else { survivor = index }
+            }
+            let output = child.wait_with_output().await.unwrap();
+            assert!(output.status.success(), "{output:?}");
+            assert_eq!(values(&cluster.members[survivor]).await, expected);
+            assert!(keys(&cluster.members[survivor], 0).await.iter().all(|pair| pair.version == 1));
+        });
+    }
+}
+
+#[test]
+fn an_undo_stops_at_the_space_quota_and_names_its_plan() {
+    on_both(&["--quota-backend-bytes=3000000"], async |bench, member| {
+        let (ctl, mut good) = (Ctl::without_store(bench, &member), 0);
+        for index in 0..8 {
+            good = put(&member, &format!("a/{index}"), 100_000).await;
+        }
+        for copy in 0.. {
+            let confirm = ctl.plan(&format!("undo a/ --to-revision={good} --dest-prefix={copy}/")).await;
+            if let Err(error) = ctl.try_json(&confirm).await {
+                let id = confirm.rsplit('=').next().unwrap();
+                return assert_contains(&error, &["database space exceeded", &format!("--confirm {id}")]);
+            }
+        }
     });
 }

@@ -129,6 +129,7 @@ fn the_past_of_a_fork_is_refused_unless_it_is_selected() {
         assert_eq!(columns(&ctl.json(&format!("{selected} --dry-run")).await["writes"], &["key"]), "a/1");
         compact(&member, forked + 1).await;
         ctl.fails(&format!("{line} --dry-run"), "--history").await;
+        ctl.fails(&format!("history a/1 --at-revision={forked}"), "--history").await;
         ctl.undo(&selected).await;
         assert_eq!(contents(&member).await, "a/1=first a/other=1 b=1");
     });
