@@ -15,6 +15,7 @@ auth: null
 networkPolicy: null
 
 # The spec of a KvorumBackupSchedule for this cluster, without clusterName. Needs schedule and store.
+# To encrypt the backups, set store.encryption to {type: Age, recipients: [age1...]}.
 backupSchedule: null
 
 # Type, labels and annotations of the client Service. See spec.service.

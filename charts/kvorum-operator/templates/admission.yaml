@@ -107,6 +107,12 @@ spec:
         'spec.' + variables.nulled[0] + ' has no value, which would turn it off: write {} to keep it, or remove the key'
       message: "a section of the spec has no value, which would turn it off: write {} to keep it, or remove the key"
       reason: Invalid
+    - expression: >-
+        !has(oldObject.spec.store) || !('encryption' in oldObject.spec.store) || oldObject.spec.store.encryption == null ||
+        ('encryption' in object.spec.store ? object.spec.store.encryption != null :
+          variables.applied[0] == variables.applied[1] || !variables.applied[0].contains('"encryption":null'))
+      message: "spec.store.encryption has no value, which would turn it off: restore its fields, or remove the key"
+      reason: Invalid
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -38,7 +38,9 @@ use crate::store::{BackupStore, HelperPodSettings};
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!has(self.retention) || has(self.scheduleName)")
-    .message("spec.retention requires spec.scheduleName; set retention on a KvorumBackupSchedule instead"))]
+    .message("spec.retention requires spec.scheduleName; set retention on a KvorumBackupSchedule instead"),
+    validation = Rule::new("!has(self.store.encryption) || self.store.encryption.type != 'Age' || has(self.store.encryption.recipients)")
+    .message("spec.store.encryption.type is Age: list at least one public key in spec.store.encryption.recipients"))]
 pub struct KvorumBackupSpec {
     /// Name of the KvorumCluster in the same namespace. Immutable.
     #[schemars(length(min = 1, max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
@@ -149,6 +151,11 @@ pub struct KvorumBackupStatus {
     /// successful one, and deletes no older backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspect: Option<String>,
+
+    /// True if the stored backup is encrypted with age. It was then verified by the hash of its ciphertext, and not
+    /// decrypted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
 
     /// True if this resource took no snapshot, but verified the stored backup that its annotation
     /// `kvorum.dev/backup-id` names.

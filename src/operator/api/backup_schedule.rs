@@ -40,6 +40,10 @@ use crate::store::{BackupStore, HelperPodSettings};
         .message("metadata.name must be at most 63 characters because it is used as a label value"),
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.store.encryption) || self.store.encryption.type != 'Age' || has(self.store.encryption.recipients)")
+    .message("spec.store.encryption.type is Age: list at least one public key in spec.store.encryption.recipients"),
+    validation = Rule::new("!has(self.drill) || !has(self.store.encryption) || self.store.encryption.type != 'Age' || has(self.store.encryption.identitySecret)")
+    .message("spec.drill needs the private key: set spec.store.encryption.identitySecret, or remove spec.drill"))]
 pub struct KvorumBackupScheduleSpec {
     /// Name of the KvorumCluster in the same namespace. Immutable.
     #[schemars(length(min = 1, max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
@@ -203,14 +207,63 @@ pub struct KvorumBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<DrillStatus>,
 
+    /// The last drill that decrypted a backup with the key of a current recipient. It stays if you remove `spec.drill`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_decryption: Option<Decryption>,
+
+    /// The Pods that read the store for `kubectl kvorum history`, `diff` and `undo`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readers: Vec<ReaderStatus>,
+
     /// `Ready` is true while backups are scheduled and none is failing or suspect, or while the schedule is
     /// suspended. `Archiving` is true while changes reach the store, and is absent without `spec.archive`.
     /// `HistoriesKnown` is false while the store has an unrelated history that is not in
     /// `spec.acknowledgedHistories`. `RestoreVerified` is true while the last drill has passed and the next is
-    /// not overdue, and is absent without `spec.drill`.
+    /// not overdue, and is absent without `spec.drill`. `DecryptionVerified` is true once a drill has decrypted a
+    /// backup, and is absent without `Age` encryption.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+/// A drill that restored an encrypted backup.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Decryption {
+    /// When the drill passed.
+    pub time: Time,
+
+    /// Name of the backup in the store.
+    pub backup_id: String,
+
+    /// The recipients whose private key the drill had.
+    pub recipients: Vec<String>,
+}
+
+/// One request of the plugin to read the store. It holds no key or value.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ReaderStatus {
+    /// The request, which is the annotation `reader.kvorum.dev/ID`.
+    pub id: String,
+
+    /// Name of the Pod. The operator deletes it when the plugin disconnects.
+    pub pod_name: String,
+
+    /// When the operator first saw the request.
+    pub start_time: Time,
+
+    /// Whether the plugin can connect.
+    #[serde(default)]
+    pub running: bool,
+
+    /// Why the Pod has not started yet, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_on: Option<String>,
+
+    /// Why the request has failed. It is not retried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<BackupFailure>,
 }
 
 /// An archiver Pod that has responded to the operator.

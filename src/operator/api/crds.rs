@@ -3,7 +3,7 @@
 mod sections;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
 
@@ -38,6 +38,7 @@ fn patch_schema(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
         visit(root, bound_int32);
         visit(root, join_lines);
         visit(root, trim_affinity);
+        visit(root, trim_quantities);
         if crd.spec.names.kind == "KvorumCluster" {
             super::admission::add_rules(root);
         }
@@ -61,6 +62,13 @@ fn trim_affinity(schema: &mut JSONSchemaProps) {
         let description = affinity.description.take();
         visit(affinity, |nested| nested.description = None);
         affinity.description = description;
+    }
+}
+
+/// Drops the grammar of `Quantity` from maps such as `resources.limits`, where it takes 2 kB per copy.
+fn trim_quantities(schema: &mut JSONSchemaProps) {
+    if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut schema.additional_properties {
+        value.description.take_if(|text| text.starts_with("Quantity is "));
     }
 }
 

@@ -7,6 +7,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::store::NAME_PATTERN;
 use super::{BackupStore, LogPosition, RecordedMembership, SourceReference};
 
 /// A request to restore in place. Exactly one of `backup`, `schedule`, `store` and `directory` is set.
@@ -37,6 +38,12 @@ pub struct InPlaceRestore {
     #[x_kube(validation = Rule::new("self.startsWith('/')")
         .message(Message::Expression("'spec.recovery.restore.directory is ' + self + ': must be an absolute path'".into())))]
     pub directory: Option<String>,
+
+    /// Secret whose key `identity` holds the private key of an encrypted backup, as `age-keygen` writes it. Defaults to
+    /// the `encryption.identitySecret` of the source's store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub identity_secret: Option<String>,
 
     /// ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated
     /// histories contain the target. Quote it.

@@ -45,6 +45,12 @@ pub struct RestoreBootstrap {
         .message(Message::Expression("'spec.bootstrap.restore.directory is ' + self + ': must be an absolute path'".into())))]
     pub directory: Option<String>,
 
+    /// Secret whose key `identity` holds the private key of an encrypted backup, as `age-keygen` writes it. Defaults to
+    /// the `encryption.identitySecret` of the source's store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub identity_secret: Option<String>,
+
     /// ID of the history to restore, as `kvorumctl backup list` shows it. Required if several unrelated
     /// histories contain the target. Quote it. Needs Kvorum 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -395,6 +401,7 @@ impl Default for RestoreBootstrap {
             schedule: None,
             store: None,
             directory: None,
+            identity_secret: None,
             history: None,
             backup_id: None,
             snapshot: None,

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A DNS subdomain, which is the form of most object names.
-const NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+pub(crate) const NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 
 /// Location of a cluster's backups. Exactly one of `url` and `persistentVolumeClaim` is set.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -21,8 +21,8 @@ const NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
     .message("store.endpoint, credentialsSecret, caSecret and workloadIdentity require store.url; remove them"),
     validation = Rule::new("!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity")
     .message("store.url needs credentials: set store.credentialsSecret or store.workloadIdentity"),
-    validation = Rule::new("!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith('s3://'))")
-    .message("store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead"))]
+    validation = Rule::new("!(has(self.region) || self.virtualHostedStyle || (has(self.encryption) && (self.encryption.type != 'Age' || has(self.encryption.serverSide)))) || (has(self.url) && self.url.startsWith('s3://'))")
+    .message("store.region, virtualHostedStyle and server-side encryption require an s3:// URL; remove them and configure the bucket or volume instead"))]
 pub struct BackupStore {
     /// Bucket and prefix: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Give each
     /// cluster its own prefix.
@@ -69,7 +69,7 @@ pub struct BackupStore {
     #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
     pub ca_secret: Option<String>,
 
-    /// S3 server-side encryption of new objects. Defaults to the bucket's setting.
+    /// Encryption of new objects, by Kvorum or by S3. Defaults to the bucket's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<StoreEncryption>,
 
@@ -95,15 +95,54 @@ pub struct VolumeStore {
     pub path: Option<String>,
 }
 
-/// S3 server-side encryption.
+impl BackupStore {
+    /// Returns the settings of client-side encryption, if it is on.
+    #[doc(hidden)]
+    pub fn age(&self) -> Option<&StoreEncryption> {
+        self.encryption.as_ref().filter(|encryption| encryption.kind == EncryptionType::Age)
+    }
+
+    /// Returns the name of the Secret with the private key.
+    #[doc(hidden)]
+    pub fn identity_secret(&self) -> Option<&str> {
+        self.age()?.identity_secret.as_deref()
+    }
+}
+
+/// The key of an `identitySecret` that holds the private keys.
+#[doc(hidden)]
+pub const IDENTITY_KEY: &str = "identity";
+
+/// Encryption of the objects in a store.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("!has(self.kmsKeyId) || self.type == 'KMS'")
-    .message("store.encryption.kmsKeyId requires type KMS; change the type or remove the key"))]
+#[x_kube(validation = Rule::new("!has(self.kmsKeyId) || self.type == 'KMS' || (has(self.serverSide) && self.serverSide == 'KMS')")
+    .message("store.encryption.kmsKeyId requires type KMS; change the type or remove the key"),
+    validation = Rule::new("self.type == 'Age' || !(has(self.recipients) || has(self.identitySecret) || has(self.serverSide))")
+    .message("store.encryption.recipients, identitySecret and serverSide require type Age; change the type or remove them"))]
 pub struct StoreEncryption {
-    /// `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).
+    /// `Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys
+    /// managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).
     #[serde(rename = "type")]
     pub kind: EncryptionType,
+
+    /// Public keys to encrypt to, as `age-keygen -y` prints them. The private key of any one decrypts the data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 20), inner(length(max = 2048)))]
+    #[x_kube(validation = Rule::new("self.all(key, key.matches('^age1([02-9ac-hj-np-z]{58}|pq1[02-9ac-hj-np-z]+)$'))")
+        .message("store.encryption.recipients: each must be a public key that starts with age1, as age-keygen -y prints it"))]
+    pub recipients: Vec<String>,
+
+    /// Secret whose key `identity` holds private keys, as `age-keygen` writes them. Only the Pods of drills, restores
+    /// and the plugin's `history`, `diff` and `undo` mount it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = NAME_PATTERN))]
+    pub identity_secret: Option<String>,
+
+    /// S3 server-side encryption to request in addition to `Age`: `AES256` or `KMS`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>", length(max = 6), regex(pattern = "^(AES256|KMS)$"))]
+    pub server_side: Option<EncryptionType>,
 
     /// ID or ARN of the KMS key. Defaults to the account's key for S3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -117,6 +156,9 @@ pub struct StoreEncryption {
 pub enum EncryptionType {
     Aes256,
     Kms,
+    // An operator, plugin or CRD of Kvorum 0.3 would ignore a new field and write plaintext. Each rejects a new value.
+    #[serde(rename = "Age")]
+    Age,
 }
 
 /// Settings for a Pod that transfers data. It uses the cluster's security context and image pull Secrets.

@@ -31,6 +31,7 @@ const RESERVED_SUFFIXES: &[&str] = &[
     "ca",
     "tenant-ca",
     "credentials",
+    "digest-key",
     "root",
     "member-tls",
     "client-tls",

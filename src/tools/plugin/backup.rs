@@ -4,7 +4,8 @@ use anyhow::{Result, anyhow, bail, ensure};
 use kube::ResourceExt;
 use kube::api::PostParams;
 use kvorum_api::{
-    BackupPhase, BackupStore, KvorumBackup, KvorumBackupSchedule, KvorumBackupSpec, VolumeStore,
+    BackupPhase, BackupStore, EncryptionType, KvorumBackup, KvorumBackupSchedule, KvorumBackupSpec,
+    StoreEncryption, VolumeStore,
 };
 
 use crate::appliers::FIELD_MANAGER;
@@ -24,6 +25,9 @@ pub(crate) struct Args {
     schedule: Option<String>,
     #[command(flatten)]
     location: StoreFlags,
+    /// With --store or --pvc: encrypt to this age public key. Can be repeated
+    #[arg(long, value_name = "RECIPIENT", conflicts_with = "schedule")]
+    encrypt_to: Vec<String>,
     #[command(flatten)]
     create: Create,
 }
@@ -95,8 +99,14 @@ impl Create {
 pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     let cluster = session.cluster(args.target.cluster.as_deref()).await?.name_any();
     let spec = match args.location.to_store() {
-        Some(store) => KvorumBackupSpec::new(&cluster, store),
+        Some(store) => {
+            KvorumBackupSpec::new(&cluster, BackupStore { encryption: age(args.encrypt_to)?, ..store })
+        }
         None => {
+            ensure!(
+                args.encrypt_to.is_empty(),
+                "--encrypt-to needs --store or --pvc; a schedule's store has its own spec.store.encryption"
+            );
             let schedule = find_schedule(session, &cluster, args.schedule.as_deref()).await?;
             // The schedule's retention must not delete a manual backup.
             KvorumBackupSpec { schedule_name: None, retention: None, ..schedule.spec.backup_spec() }
@@ -106,6 +116,21 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
     backup.metadata.generate_name = args.name.is_none().then(|| format!("{cluster}-"));
     backup.metadata.name = args.name;
     args.create.run(session, backup, progress).await
+}
+
+fn age(recipients: Vec<String>) -> Result<Option<StoreEncryption>> {
+    // A private key that was pasted by mistake must not reach the API server's audit log.
+    ensure!(
+        recipients.iter().all(|key| key.starts_with("age1")),
+        "--encrypt-to needs a public key that starts with age1, as `age-keygen -y` prints it"
+    );
+    Ok((!recipients.is_empty()).then_some(StoreEncryption {
+        kind: EncryptionType::Age,
+        recipients,
+        identity_secret: None,
+        server_side: None,
+        kms_key_id: None,
+    }))
 }
 
 pub(crate) async fn schedules_of(session: &Session, cluster: &str) -> Result<Vec<KvorumBackupSchedule>> {
@@ -139,7 +164,8 @@ fn progress(backup: &KvorumBackup) -> Result<Progress> {
         // A script must not go on as if it had a good backup.
         Some(BackupPhase::Succeeded) if status.suspect.is_some() => bail!("{message}"),
         Some(BackupPhase::Succeeded) => Ok(Progress::Done(format!(
-            "Backup {name} is verified: revision {}, {}, stored as {}.",
+            "Backup {name} is {}: revision {}, {}, stored as {}.",
+            if status.encrypted { "encrypted, and its ciphertext is verified" } else { "verified" },
             status.revision.unwrap_or_default(),
             output::bytes(status.size_bytes.unwrap_or_default()),
             status.backup_id.unwrap_or_default()

@@ -32,6 +32,9 @@ pub(crate) struct Args {
     schedule: Option<String>,
     #[command(flatten)]
     location: StoreFlags,
+    /// Secret whose key `identity` holds the private key of an encrypted backup. Defaults to the source's
+    #[arg(long, value_name = "NAME")]
+    identity_secret: Option<String>,
     /// Path of an etcd snapshot in the store or PVC
     #[arg(long, value_name = "PATH", conflicts_with_all = ["backup", "schedule"])]
     snapshot: Option<String>,
@@ -76,6 +79,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<()> {
             backup: args.backup.map(|name| SourceReference { name }),
             schedule: args.schedule.map(|name| SourceReference { name }),
             store: args.location.to_store(),
+            identity_secret: args.identity_secret,
             history: args.history,
             to_revision: args.to_revision,
             to_time: args.to_time.map(|time| time.to_string()),
@@ -105,6 +109,7 @@ fn new_spec(args: &Args, mut spec: KvorumClusterSpec) -> KvorumClusterSpec {
         backup: args.backup.clone().map(|name| SourceReference { name }),
         schedule: args.schedule.clone().map(|name| SourceReference { name }),
         store: args.location.to_store(),
+        identity_secret: args.identity_secret.clone(),
         snapshot: args.snapshot.clone(),
         history: args.history.clone(),
         to_revision: args.to_revision,

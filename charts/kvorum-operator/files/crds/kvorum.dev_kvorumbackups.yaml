@@ -632,13 +632,11 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
                           x-kubernetes-int-or-string: true
                         description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
                           x-kubernetes-int-or-string: true
                         description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
@@ -724,20 +722,45 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   encryption:
-                    description: S3 server-side encryption of new objects. Defaults to the bucket's setting.
+                    description: Encryption of new objects, by Kvorum or by S3. Defaults to the bucket's setting.
                     nullable: true
                     properties:
+                      identitySecret:
+                        description: Secret whose key `identity` holds private keys, as `age-keygen` writes them. Only the Pods of drills, restores and the plugin's `history`, `diff` and `undo` mount it.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
                       kmsKeyId:
                         description: ID or ARN of the KMS key. Defaults to the account's key for S3.
                         maxLength: 2048
                         minLength: 1
                         nullable: true
                         type: string
+                      recipients:
+                        description: Public keys to encrypt to, as `age-keygen -y` prints them. The private key of any one decrypts the data.
+                        items:
+                          maxLength: 2048
+                          type: string
+                        maxItems: 20
+                        minItems: 1
+                        type: array
+                        x-kubernetes-validations:
+                        - message: 'store.encryption.recipients: each must be a public key that starts with age1, as age-keygen -y prints it'
+                          rule: self.all(key, key.matches('^age1([02-9ac-hj-np-z]{58}|pq1[02-9ac-hj-np-z]+)$'))
+                      serverSide:
+                        description: 'S3 server-side encryption to request in addition to `Age`: `AES256` or `KMS`.'
+                        maxLength: 6
+                        nullable: true
+                        pattern: ^(AES256|KMS)$
+                        type: string
                       type:
-                        description: '`AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
+                        description: '`Age` encrypts to `recipients` before the upload, in any store, and needs Kvorum 0.4. `AES256` uses keys managed by S3 (SSE-S3). `KMS` uses a KMS key (SSE-KMS).'
                         enum:
                         - AES256
                         - KMS
+                        - Age
                         type: string
                     required:
                     - type
@@ -745,7 +768,9 @@ spec:
                     x-kubernetes-map-type: atomic
                     x-kubernetes-validations:
                     - message: store.encryption.kmsKeyId requires type KMS; change the type or remove the key
-                      rule: '!has(self.kmsKeyId) || self.type == ''KMS'''
+                      rule: '!has(self.kmsKeyId) || self.type == ''KMS'' || (has(self.serverSide) && self.serverSide == ''KMS'')'
+                    - message: store.encryption.recipients, identitySecret and serverSide require type Age; change the type or remove them
+                      rule: self.type == 'Age' || !(has(self.recipients) || has(self.identitySecret) || has(self.serverSide))
                   endpoint:
                     description: URL of a compatible or private service, such as `https://s3.example.com:9000`. Defaults to the cloud provider's endpoint.
                     maxLength: 1024
@@ -817,8 +842,8 @@ spec:
                   rule: has(self.url) || !(has(self.endpoint) || has(self.credentialsSecret) || has(self.caSecret) || self.workloadIdentity)
                 - message: 'store.url needs credentials: set store.credentialsSecret or store.workloadIdentity'
                   rule: '!has(self.url) || has(self.credentialsSecret) || self.workloadIdentity'
-                - message: store.region, encryption and virtualHostedStyle require an s3:// URL; remove them and configure the bucket or volume instead
-                  rule: '!(has(self.region) || has(self.encryption) || self.virtualHostedStyle) || (has(self.url) && self.url.startsWith(''s3://''))'
+                - message: store.region, virtualHostedStyle and server-side encryption require an s3:// URL; remove them and configure the bucket or volume instead
+                  rule: '!(has(self.region) || self.virtualHostedStyle || (has(self.encryption) && (self.encryption.type != ''Age'' || has(self.encryption.serverSide)))) || (has(self.url) && self.url.startsWith(''s3://''))'
               timeoutSeconds:
                 default: 3600
                 description: Seconds from `status.startTime` until an unfinished backup fails, including waits and retries. Defaults to 3600.
@@ -833,6 +858,8 @@ spec:
             x-kubernetes-validations:
             - message: spec.retention requires spec.scheduleName; set retention on a KvorumBackupSchedule instead
               rule: '!has(self.retention) || has(self.scheduleName)'
+            - message: 'spec.store.encryption.type is Age: list at least one public key in spec.store.encryption.recipients'
+              rule: '!has(self.store.encryption) || self.store.encryption.type != ''Age'' || has(self.store.encryption.recipients)'
           status:
             default:
               observedGeneration: -1
@@ -891,6 +918,9 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              encrypted:
+                description: True if the stored backup is encrypted with age. It was then verified by the hash of its ciphertext, and not decrypted.
+                type: boolean
               failedAttempts:
                 default: 0
                 description: Number of attempts that have failed.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | Has outdated settings or Secrets | When its replacement archives, and is older than [`STARTUP_GRACE`] |
 //! | Responded once, and has been silent for [`SILENCE_MAX`] | When its replacement exists, on another node |
+//! | Writes plaintext although the store is now encrypted | At once |
 //!
 //! Kubernetes needs about a minute to notice a lost node, so the operator does not wait for it. A Pod that has never
 //! responded is not replaced, because a NetworkPolicy would silence its replacement too.
@@ -23,8 +24,8 @@ use kvorum_core::transfer::{ArchiveStatus, Gap};
 use super::pod::{self, SECRETS_HASH, pod_state};
 use super::schedule::{ObservedSchedule, SchedulePlan};
 use super::{
-    Cause, ClusterState, blocked_status, check_store, condition, creation_time, next_whole_second,
-    timestamped, whole_seconds,
+    Cause, ClusterState, blocked_status, check_store, condition, creation_time, encryption,
+    next_whole_second, timestamped, whole_seconds,
 };
 use crate::helper::{Job, JobState};
 use crate::job::policy::ARCHIVER;
@@ -140,6 +141,11 @@ pub(super) fn plan(observed: &ObservedSchedule, plan: &mut SchedulePlan, now: Ti
         && kept.is_some_and(|pod| now.duration_since(creation_time(pod)) >= STARTUP_GRACE);
     let needs_predecessor = plan.create_archiver || (kept.is_some() && !has_taken_over);
     plan.delete_pods = unneeded_pods(archiver.pods, kept, needs_predecessor, &plan.lost_archivers);
+    for pod in live(archiver.pods).filter(|pod| encryption::is_forbidden(pod, &spec.store)) {
+        if !plan.delete_pods.contains(&pod.name_any()) {
+            plan.delete_pods.push(pod.name_any());
+        }
+    }
 
     let silent_since = plan.status.archiver.as_ref().and_then(|last| last.unreachable_since.as_ref());
     let changed_at = silent_since.map(|time| time.0).max(kept.filter(|_| !has_taken_over).map(creation_time));

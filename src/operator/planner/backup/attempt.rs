@@ -11,10 +11,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kvorum_api::{BackupFailure, BackupPhase, ConditionStatus, KvorumBackup, KvorumBackupStatus};
 use kvorum_core::transfer::SaveResult;
+use serde::Deserialize;
 
 use super::{
-    Cause, ClusterState, adoption, check_store, condition, creation_time, is_expected_wait, pod, timestamped,
-    unrelated_status, whole_seconds,
+    Cause, ClusterState, adoption, check_store, condition, creation_time, encryption, is_expected_wait, pod,
+    timestamped, unrelated_status, whole_seconds,
 };
 use crate::condition::Event;
 use crate::helper::JobState;
@@ -24,6 +25,7 @@ use crate::job::{self, Request, Run};
 pub(super) const SUCCEEDED: &str = "Succeeded";
 pub(super) const PRUNED: &str = "Pruned";
 const SUSPECT: &str = "BackupSuspect";
+const NOT_ENCRYPTED: &str = "NotEncrypted";
 const STARTING: &str = "Starting";
 const RUNNING: &str = "Running";
 
@@ -55,6 +57,18 @@ pub struct BackupPlan {
     pub record_id: Option<String>,
     pub events: Vec<Event>,
     pub requeue_after: Duration,
+}
+
+/// The result of `kvorumctl backup save`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Saved {
+    #[serde(flatten)]
+    result: SaveResult,
+    #[serde(default)]
+    encrypted: bool,
+    #[serde(default)]
+    digest_key_changed: bool,
 }
 
 /// Returns the backup's name in the store. The name of a manual backup's resource may be reused later.
@@ -180,7 +194,9 @@ impl BackupPlan {
                 };
                 self.report(BackupPhase::Running, &Cause::new(RUNNING, format!("{pod} is {work}")), now);
             }
-            Run::Succeeded(result) => self.succeed(job::result(result, &pod, "spec.pod.image")?, now),
+            Run::Succeeded(result) => {
+                self.succeed(observed.backup, job::result(result, &pod, "spec.pod.image")?, now)?;
+            }
             Run::Failed(cause) => return Err(cause.into()),
         }
         Ok(())
@@ -211,10 +227,32 @@ impl BackupPlan {
         self.fail(if retries { BackupPhase::Pending } else { BackupPhase::Failed }, &cause, now);
     }
 
-    fn succeed(&mut self, result: SaveResult, now: Timestamp) {
-        let SaveResult { backup, pruned, prune_error, unrelated, adopted } = result;
+    fn succeed(&mut self, resource: &KvorumBackup, saved: Saved, now: Timestamp) -> Result<(), Cause> {
+        let SaveResult { backup, pruned, prune_error, unrelated, adopted } = saved.result;
+        if resource.spec.store.age().is_some() && !saved.encrypted {
+            let message = format!(
+                "Backup {} is stored without encryption, although spec.store.encryption asks for it; delete it from \
+                 the store, and check spec.pod.image",
+                backup.name
+            );
+            return Err(Cause::new(NOT_ENCRYPTED, message));
+        }
+        if saved.digest_key_changed {
+            let message = format!(
+                "Secret {} is not the one that earlier backups used, so this backup starts a new history",
+                encryption::digest_secret_name(&resource.spec.cluster_name)
+            );
+            self.events.push(Cause::new("DigestKeyChanged", message).event(true));
+        }
+        self.status.encrypted = saved.encrypted;
         self.status.suspect = backup.suspect.or(self.status.suspect.take());
-        let verified = format!("and verified backup {} at revision {}", backup.name, backup.revision);
+        let verified = match saved.encrypted {
+            true => format!(
+                "encrypted backup {} at revision {}, and verified the hash of its ciphertext",
+                backup.name, backup.revision
+            ),
+            false => format!("and verified backup {} at revision {}", backup.name, backup.revision),
+        };
         let cause = match &self.status.suspect {
             Some(why) => suspect_cause(&backup.name, why),
             None if adopted => Cause::new("Adopted", format!("Adopted {verified}")),
@@ -242,9 +280,10 @@ impl BackupPlan {
                     format!("Backups kept: {}, deleted: {}", pruned.kept_backups, pruned.deleted_backups);
                 (ConditionStatus::True, Cause::new("RetentionApplied", message))
             }
-            (None, None) => return,
+            (None, None) => return Ok(()),
         };
         condition::set(&mut status.conditions, PRUNED, result, &cause, status.observed_generation, now);
+        Ok(())
     }
 
     fn fail(&mut self, phase: BackupPhase, cause: &Cause, now: Timestamp) {

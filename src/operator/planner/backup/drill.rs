@@ -21,12 +21,13 @@ use kvorum_api::{
 };
 use kvorum_core::transfer::DrillResult;
 use kvorum_core::types::Release;
+use serde::Deserialize;
 
 use super::cron::ZonedCron;
 use super::schedule::{ObservedSchedule, SUSPENDED, SchedulePlan};
 use super::{
-    CLUSTER_HIBERNATED, CLUSTER_IMPORTING, Cause, ClusterState, archive, check_store, pod, release,
-    store_url, timestamped, whole_seconds,
+    CLUSTER_HIBERNATED, CLUSTER_IMPORTING, Cause, ClusterState, archive, check_store, encryption, pod,
+    release, store_url, timestamped, whole_seconds,
 };
 use crate::helper::{HelperReason, short_hash};
 use crate::job::policy::DRILL;
@@ -63,6 +64,17 @@ pub struct DrillStart {
     pub pod_name: String,
     /// Without an archive, the revision of the last backup. The drill fails if the store has less.
     pub min_revision: Option<i64>,
+}
+
+/// The result of `kvorumctl backup drill`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Drilled {
+    #[serde(flatten)]
+    result: DrillResult,
+    /// The IDs of the base backup's recipients whose private key the drill had.
+    #[serde(default)]
+    decrypted_with: Vec<String>,
 }
 
 pub fn is_drill_pod(pod: &Pod) -> bool {
@@ -202,10 +214,15 @@ impl Drill<'_> {
         None
     }
 
-    fn record(&mut self, result: Result<DrillResult, Cause>, start_time: Time, plan: &mut SchedulePlan) {
+    fn record(&mut self, result: Result<Drilled, Cause>, start_time: Time, plan: &mut SchedulePlan) {
         self.status.attempt.iter_mut().for_each(|attempt| attempt.finished = true);
         match result {
-            Ok(result) => {
+            Ok(Drilled { result, decrypted_with }) => {
+                let store = &self.schedule.spec.store;
+                if let Some(found) = encryption::decryption(store, &result.backup, &decrypted_with, self.now)
+                {
+                    plan.status.last_decryption = Some(found);
+                }
                 let success = to_success(result, start_time, self.now);
                 plan.events.push(passed(&success).event(false));
                 (self.status.last_success, self.status.last_failure) = (Some(success), None);
@@ -273,10 +290,14 @@ impl Drill<'_> {
         if is_requested || cron.latest(self.now) > Some(last.start_time.0) {
             return Some(0);
         }
-        let failure = self.status.last_failure.as_ref()?;
+        let has_new_backup = plan.status.last_successful_time.as_ref() > Some(&last.start_time);
+        let Some(failure) = self.status.last_failure.as_ref() else {
+            let decrypted = plan.status.last_decryption.as_ref();
+            return (has_new_backup && encryption::is_unproven(&self.schedule.spec.store, decrypted))
+                .then_some(0);
+        };
         let reason = failure.reason.as_str();
         let is_changed = self.observed.drill.desired_hash.is_some_and(|hash| hash != last.spec_hash);
-        let has_new_backup = plan.status.last_successful_time.as_ref() > Some(&last.start_time);
         if is_changed || (has_new_backup && FIXED_BY_A_BACKUP.contains(&reason)) {
             return Some(0);
         }

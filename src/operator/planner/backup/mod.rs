@@ -3,7 +3,8 @@
 //! A schedule creates backups as a CronJob creates Jobs ([`schedule`]), and keeps one archiver Pod running
 //! ([`archive`]). A backup runs one Pod per attempt ([`attempt`]). Only those Pods access the store. There are no
 //! finalizers, so deleting a resource cannot delete stored data. [`unrelated`] warns about other clusters' data in
-//! the store, [`adoption`] reconnects a backup that lost its status, and [`drill`] tests restores.
+//! the store, [`adoption`] reconnects a backup that lost its status, and [`drill`] tests restores. [`encryption`] keeps
+//! plaintext out of an encrypted store, and [`reader`] runs the Pods through which the plugin reads one.
 
 pub mod adoption;
 pub mod archive;
@@ -11,7 +12,9 @@ pub mod attempt;
 mod condition;
 mod cron;
 pub mod drill;
+pub mod encryption;
 pub mod pod;
+pub mod reader;
 pub mod schedule;
 #[cfg(test)]
 mod tests;
@@ -48,11 +51,19 @@ pub fn store_url(store: &BackupStore) -> String {
     }
 }
 
-/// Checks the store with the parser that `kvorumctl` uses. `field` is the store's path in the resource.
+/// Checks a store that is written to, with the parser that `kvorumctl` uses. `field` is the store's path in the resource.
 pub fn check_store(field: &str, store: &BackupStore) -> Result<(), String> {
     store_url(store).parse::<StoreUrl>().map_err(|problem| format!("{field}.url: {problem}"))?;
     let endpoint = store.endpoint.as_deref().map_or(Ok(()), check_endpoint);
-    endpoint.map_err(|problem| format!("{field}.endpoint: {problem}"))
+    endpoint.map_err(|problem| format!("{field}.endpoint: {problem}"))?;
+    // An older CRD drops the recipients from a stored resource, and keeps the type.
+    if store.age().is_some_and(|age| age.recipients.is_empty()) {
+        return Err(format!(
+            "{field}.encryption.type is Age, but there are no recipients; install the current CRDs, and apply the \
+             resource again"
+        ));
+    }
+    Ok(())
 }
 
 /// Whether a cluster can be backed up.

@@ -18,9 +18,10 @@ use super::archive::{self, ObservedArchiver};
 use super::attempt::{PRUNED, delay_cause, is_finished, suspect_failure};
 use super::cron::ZonedCron;
 use super::drill::{self, DrillStart, ObservedDrill};
+use super::reader::{self, ObservedReaders, ReaderStart};
 use super::{
     CLUSTER_HIBERNATED, Cause, ClusterState, adoption, blocked_status, check_store, condition, creation_time,
-    is_expected_wait, is_same_location, timestamped, unrelated, whole_seconds,
+    encryption, is_expected_wait, is_same_location, timestamped, unrelated, whole_seconds,
 };
 use crate::condition::Event;
 
@@ -44,6 +45,7 @@ pub struct ObservedSchedule<'a> {
     pub rejection: Option<Cause>,
     pub archiver: ObservedArchiver<'a>,
     pub drill: ObservedDrill<'a>,
+    pub readers: ObservedReaders<'a>,
     pub now: Timestamp,
 }
 
@@ -56,7 +58,10 @@ pub struct SchedulePlan {
     /// The archivers whose nodes a new one must avoid.
     pub lost_archivers: Vec<String>,
     pub start_drill: Option<DrillStart>,
+    pub start_readers: Vec<ReaderStart>,
     pub delete_pods: Vec<String>,
+    /// To remove from the schedule after the status is written.
+    pub remove_annotations: Vec<String>,
     pub events: Vec<Event>,
     pub requeue_after: Duration,
 }
@@ -100,6 +105,13 @@ pub fn plan(observed: &ObservedSchedule) -> SchedulePlan {
     let archived = archive::current_status(observed).and_then(|status| status.unrelated.as_ref());
     unrelated::plan(schedule, history.newest_in(&spec.store), archived, &mut plan, now);
     drill::plan(observed, history.newest_good_in(&spec.store), &mut plan, now);
+    let drilled = condition::find(&plan.status.conditions, drill::RESTORE_VERIFIED).cloned();
+    if let Some((result, cause)) =
+        encryption::review(&spec.store, drilled.as_ref(), &mut plan.status, &mut plan.events)
+    {
+        plan.report(encryption::DECRYPTION_VERIFIED, result, &cause, now);
+    }
+    reader::plan(observed, &mut plan, now);
     plan
 }
 

@@ -30,6 +30,9 @@ pub(crate) struct Verification {
     pub(crate) backup: VerifiedBackup,
     /// What the restored data counts against the space quota. Kvorum 0.3 does not report it.
     pub(crate) store_bytes: Option<i64>,
+    /// The data is encrypted and the job had no private key, so a restore would fail.
+    #[serde(default)]
+    pub(crate) ciphertext_only: bool,
 }
 
 #[derive(Default, Deserialize)]

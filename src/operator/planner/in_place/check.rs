@@ -45,6 +45,13 @@ pub(super) fn blocker(observed: &Observed) -> Option<String> {
     ))
 }
 
+/// Returns a message if the verification could not decrypt the data.
+pub(super) fn lacks_key(verified: &Verification) -> Option<String> {
+    let message = "the backup is encrypted, and no private key was given; set spec.recovery.restore.identitySecret, \
+                   or --identity-secret in the plugin";
+    verified.ciphertext_only.then(|| message.to_owned())
+}
+
 /// Returns a message if the verified data does not fit the new members' space quota.
 pub(super) fn exceeds_quota(
     observed: &Observed,

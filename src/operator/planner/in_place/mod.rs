@@ -207,6 +207,7 @@ fn verify(observed: &Observed, current: CurrentRestore, actions: &mut Vec<Action
             let verified: Verification =
                 job::result(result, &name, "spec.image").map_err(|cause| cause.message)?;
             blocker(observed)
+                .or_else(|| check::lacks_key(&verified))
                 .or_else(|| check::exceeds_quota(observed, &verified, admission))
                 .map_or(Ok(()), Err)?;
             return Ok(Next::Continue(CurrentRestore {

@@ -313,3 +313,13 @@ fn an_older_request_in_the_spec_neither_cancels_nor_redirects_the_restore() {
         (job, InPlacePhase::Restoring)
     );
 }
+
+#[test]
+fn a_backup_that_was_not_decrypted_stops_no_member() {
+    let mut cluster = Cluster::verifying();
+    let result = json!(Outcome::Succeeded(json!({ "revision": 40, "ciphertextOnly": true })));
+    cluster.finish(JobKind::Verify, JobState::Succeeded(result.to_string()));
+    assert_eq!([cluster.reconcile(), cluster.reconcile()], [Step::Nothing, Step::Nothing]);
+    assert_eq!(cluster.result(), InPlaceResult::Refused);
+    assert!(cluster.status().last.unwrap().message.contains("identitySecret"));
+}

@@ -54,7 +54,13 @@ pub(crate) const FORWARD: Policy =
 
 pub(crate) const BACKUP: Policy = Policy {
     backoff: (seconds(10), seconds(320)),
-    retried: Reasons::Except(&["InvalidArgument", "BackupExists", "UnsupportedVersion", "StoreRejected"]),
+    retried: Reasons::Except(&[
+        "InvalidArgument",
+        "BackupExists",
+        "UnsupportedVersion",
+        "StoreRejected",
+        "NotEncrypted",
+    ]),
     outlasts_edits: true,
     recreate_stuck: None,
     limit: Limit::Finish,
@@ -66,6 +72,9 @@ pub(crate) const DRILL: Policy = Policy {
     retried: Reasons::Only(&["StoreUnavailable", "ClusterUnavailable", "Interrupted", "PodFailed"]),
     ..BACKUP
 };
+
+/// It serves one connection of the plugin, which reports a failure instead of retrying.
+pub(crate) const READER: Policy = Policy { limit: Limit::Finish, ..CONFIRMED };
 
 /// The kubelet restarts its container, so the backoff applies only to a Pod that its node rejects.
 pub(crate) const ARCHIVER: Policy =

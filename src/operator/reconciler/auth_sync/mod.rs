@@ -18,7 +18,7 @@ use kvorum_planner::auth::{self, AuthView, Store};
 use kvorum_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
 
-pub(crate) use self::secrets::Passwords;
+pub(crate) use self::secrets::{Passwords, generate};
 use crate::members::Members;
 use crate::observed::Observed;
 use crate::platform::{Platform, PlatformError, chain};

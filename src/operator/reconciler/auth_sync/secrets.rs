@@ -22,7 +22,7 @@ const PASSWORD_BYTES_MAX: usize = 72;
 pub(crate) type Passwords = BTreeMap<String, String>;
 
 /// Returns a random token or password.
-pub(super) fn generate() -> String {
+pub(crate) fn generate() -> String {
     Alphanumeric.sample_string(&mut rand::rng(), GENERATED_LENGTH)
 }
 

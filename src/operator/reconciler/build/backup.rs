@@ -3,12 +3,13 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{BackupStore, KvorumBackup, KvorumCluster, KvorumClusterSpec};
-use kvorum_planner::backup::{ClusterState, adoption, attempt};
+use kvorum_planner::backup::{ClusterState, adoption, attempt, encryption};
 
 use super::Image;
 use super::access::{Access, Credential, cluster_access};
+use super::digest_key::digest_access;
 use super::helper::{Helper, Scratch};
-use super::store::store_access;
+use super::store::{recipient_flags, store_access};
 
 /// Builds the Pod of the current attempt. Returns `None` if it needs a cluster that is absent or has no status yet.
 pub(crate) fn backup_pod(
@@ -22,7 +23,9 @@ pub(crate) fn backup_pod(
     let mut settings = spec.pod.clone();
     let access = if adoption::pending_id(backup).is_some() {
         args.push("--adopt".to_owned());
-        if !cluster.is_some_and(adoption::is_supported_by) {
+        let is_supported_by =
+            if spec.store.age().is_some() { encryption::is_supported_by } else { adoption::is_supported_by };
+        if !cluster.is_some_and(is_supported_by) {
             settings.image.get_or_insert_with(|| image.name.clone());
         }
         store_access(&spec.store, false)
@@ -58,12 +61,16 @@ pub(crate) fn backup_pod(
     Some(helper.pod())
 }
 
+/// Returns the access of a Pod that writes to the store. It has the public keys, and never the private one.
 pub(super) fn access(cluster: &KvorumCluster, store: &BackupStore) -> Option<Access> {
     let (name, namespace, status) = (cluster.name_any(), cluster.namespace()?, cluster.status.as_ref()?);
-    Some(
-        cluster_access(&name, &namespace, &cluster.spec, status, Credential::Backup)
-            .and(store_access(store, false)),
-    )
+    let mut access = cluster_access(&name, &namespace, &cluster.spec, status, Credential::Backup)
+        .and(store_access(store, false));
+    if store.age().is_some() {
+        access.args.extend(recipient_flags(store));
+        access = access.and(digest_access(&name));
+    }
+    Some(access)
 }
 
 /// Prefers `status.image` to the operator's default, so that an operator upgrade does not restart the archiver.

@@ -9,7 +9,7 @@ use super::Image;
 use super::access::{Credential, cluster_access};
 use super::backup::pinned_image;
 use super::helper::{Helper, Scratch};
-use super::store::store_access;
+use super::store::{identity_access, store_access};
 
 /// Builds what all attempts have in common. Returns `None` without `spec.drill`, or if the cluster has no status yet.
 pub(crate) fn drill_pod(
@@ -37,7 +37,9 @@ pub(crate) fn drill_pod(
         settings: &HelperPodSettings { resources, ..spec.pod.clone() },
         image: &pinned_image(cluster, image),
         args,
-        access: access.and(store_access(&spec.store, true)),
+        access: access
+            .and(store_access(&spec.store, true))
+            .and(identity_access(spec.store.identity_secret())),
         restart_policy: "Never",
         scratch: Scratch::EmptyDir,
         serves_status: false,

@@ -1,12 +1,18 @@
 //! What backup and archiver Pods can access, what they inherit from their cluster, and where they run.
 
 use k8s_openapi::api::core::v1::Pod;
+use kvorum_api::{KvorumBackupSchedule, RestoreBootstrap};
+use kvorum_planner::backup::reader::ReaderStart;
 use serde_json::{Value, from_value, json};
 
 use super::Image;
 use super::archiver::{archiver_pod, avoid_lost};
 use super::backup::backup_pod;
+use super::drill::drill_pod;
+use super::reader::reader_pod;
 use super::secrets_hash::{secret_uses, secrets_hash};
+use super::store::restore_access;
+use crate::import::JobKind;
 
 fn default_image() -> Image {
     Image { name: "default:1".into(), pull_policy: "Never".into() }
@@ -200,5 +206,54 @@ fn the_secrets_hash_follows_the_used_values_and_depends_on_the_secrets_uid() {
         ("db-credentials", "/data/operator", false),
     ] {
         assert_eq!(hash(name, pointer) != hash("", ""), changes, "{name} {pointer}");
+    }
+}
+
+#[test]
+fn only_the_pods_that_decrypt_get_the_private_key() {
+    let encryption =
+        json!({ "type": "Age", "recipients": ["a", "b"], "identitySecret": "private", "serverSide": "KMS" });
+    let mut spec = json!({ "store": { "url": "s3://b/db", "encryption": encryption } });
+    for writer in [build(spec.clone(), json!({}), json!({})), json!(archiver(spec.clone(), json!({}), 0))] {
+        let writer = writer.to_string();
+        for expected in
+            ["--encrypt-to=a", "--encrypt-to=b", "--sse=aws:kms", "--digest-key-file", "db-digest-key"]
+        {
+            assert!(writer.contains(expected), "{expected} is not in {writer}");
+        }
+        assert!(!writer.contains("private") && !writer.contains("identity"), "{writer}");
+    }
+
+    let metadata = json!({ "name": "db", "namespace": "prod", "uid": "abcdef" });
+    (spec["clusterName"], spec["schedule"], spec["drill"]) = (json!("db"), json!("@daily"), json!({}));
+    let schedule: KvorumBackupSchedule = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
+    let status =
+        json!({ "credentialsSecret": "db-credentials", "kvorumVersion": "0.3", "image": "members:1" });
+    let cluster = from_value(json!({ "metadata": metadata, "spec": {}, "status": status })).unwrap();
+    let drill = json!(drill_pod(&schedule, &cluster, &default_image())).to_string();
+    assert!(
+        drill.contains("private") && drill.contains("--identity-file") && !drill.contains("--encrypt-to")
+    );
+
+    let start = ReaderStart { id: "a".into(), pod_name: "a".into(), identity_secret: Some("private".into()) };
+    let reader = json!(reader_pod(&schedule, Some(&cluster), &default_image(), &start));
+    let container = &reader["spec"]["containers"][0];
+    assert_eq!(
+        (&container["image"], container.get("ports"), container.get("stdin")),
+        (&json!("default:1"), None, None)
+    );
+    assert!(reader.to_string().contains("private") && !reader.to_string().contains("db-credentials"));
+
+    for (own, kind, expected) in [
+        (None, JobKind::Verify, Some("private")),
+        (Some("other"), JobKind::Restore, Some("other")),
+        (Some("other"), JobKind::Survey, None),
+    ] {
+        let restore = RestoreBootstrap { identity_secret: own.map(str::to_owned), ..Default::default() };
+        let volumes = restore_access(&schedule.spec.store, &restore, kind).volumes;
+        assert_eq!(
+            volumes.first().and_then(|volume| volume.secret.as_ref()?.secret_name.as_deref()),
+            expected
+        );
     }
 }

@@ -1,12 +1,15 @@
 //! The flags, variables and volumes that give a helper Pod access to a backup store.
 
 use k8s_openapi::api::core::v1::{EnvFromSource, PersistentVolumeClaimVolumeSource, SecretEnvSource, Volume};
-use kvorum_api::{BackupStore, EncryptionType};
+use kvorum_api::{BackupStore, EncryptionType, IDENTITY_KEY, RestoreBootstrap};
+use kvorum_planner::backup::encryption::ENCRYPT_FLAG;
 use kvorum_planner::backup::{STORE_MOUNT, store_url};
 
 use super::access::Access;
+use crate::import::JobKind;
 
 const CA_MOUNT: &str = "/etc/kvorum/store-ca";
+const IDENTITY_MOUNT: &str = "/etc/kvorum/identity";
 
 /// Returns access to the store. `read_only` applies to a PVC.
 pub(crate) fn store_access(store: &BackupStore, read_only: bool) -> Access {
@@ -29,14 +32,34 @@ pub(crate) fn store_access(store: &BackupStore, read_only: bool) -> Access {
     access
 }
 
+/// Returns the flags that make a backup or an archiver encrypt.
+pub(super) fn recipient_flags(store: &BackupStore) -> impl Iterator<Item = String> {
+    store.age().into_iter().flat_map(|age| &age.recipients).map(|key| format!("{ENCRYPT_FLAG}{key}"))
+}
+
+/// Returns access to the private key in a Secret. Only a Pod that decrypts may get it.
+pub(crate) fn identity_access(secret: Option<&str>) -> Access {
+    let Some(secret) = secret else { return Access::default() };
+    let args = vec![format!("--identity-file={IDENTITY_MOUNT}/{IDENTITY_KEY}")];
+    Access { args, ..Access::secret_key("identity", secret, IDENTITY_KEY, IDENTITY_MOUNT) }
+}
+
+/// Returns the access of a job that reads the source of a restore. A survey decrypts nothing, and gets no private key.
+pub(crate) fn restore_access(store: &BackupStore, restore: &RestoreBootstrap, kind: JobKind) -> Access {
+    let secret = restore.identity_secret.as_deref().or(store.identity_secret());
+    store_access(store, true).and(identity_access(secret.filter(|_| kind != JobKind::Survey)))
+}
+
 /// Returns the flags that refer to no mounted Secret.
 fn store_flags(store: &BackupStore) -> Vec<String> {
     let url = store_url(store);
     let encryption = store.encryption.as_ref();
-    let algorithm = encryption.map(|encryption| match encryption.kind {
-        EncryptionType::Aes256 => "AES256",
-        EncryptionType::Kms => "aws:kms",
-    });
+    let algorithm =
+        encryption.and_then(|encryption| match encryption.server_side.unwrap_or(encryption.kind) {
+            EncryptionType::Aes256 => Some("AES256"),
+            EncryptionType::Kms => Some("aws:kms"),
+            EncryptionType::Age => None,
+        });
     let timeout = store.timeout_seconds.map(|seconds| format!("{seconds}s"));
     let flags = [
         ("store", Some(url.as_str())),

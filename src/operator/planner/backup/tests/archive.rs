@@ -46,6 +46,7 @@ impl Fixture {
             rejection: None,
             archiver,
             drill: Default::default(),
+            readers: Default::default(),
             now: at(time),
         });
         assert_eq!(summary(&plan.status.conditions, "Archiving"), expected);
@@ -205,4 +206,14 @@ fn rotated_secrets_replace_the_archiver_but_wrong_ones_do_not_stop_it() {
     db.pods[1].metadata.creation_timestamp = Some(Time(at("10:32:00")));
     assert!(db.step("10:32:05", "True Archiving").delete_pods.is_empty());
     assert_eq!(db.step("10:32:30", "True Archiving").delete_pods, ["a"]);
+}
+
+#[test]
+fn an_archiver_that_writes_plaintext_stops_when_encryption_is_turned_on() {
+    let mut db = Fixture::new();
+    encrypt(&mut db.schedule.spec.store, &["a"]);
+    db.cluster = ClusterState::Unavailable(Cause::new("ClusterUnavailable", ""));
+    assert_eq!(db.step("10:31:00", "False ClusterUnavailable").delete_pods, ["a"]);
+    db.pods[0].spec = parse(json!({ "containers": [{ "name": CONTAINER, "args": ["--encrypt-to=old"] }] }));
+    assert!(db.step("10:31:00", "False ClusterUnavailable").delete_pods.is_empty());
 }

@@ -163,3 +163,17 @@ fn a_renamed_copy_of_a_manifest_takes_a_new_backup() {
         assert_eq!(pending_id(&backup).is_some(), adopts, "{id}");
     }
 }
+
+#[test]
+fn an_encrypted_backup_says_what_was_verified_and_never_accepts_plaintext() {
+    let mut backup: KvorumBackup = resource(json!({}));
+    encrypt(&mut backup.spec.store, &["a"]);
+    step(&mut backup.clone(), "10:30:00", &saved(SaveResult::default()), "False NotEncrypted");
+
+    let mut result = json!(SaveResult::default());
+    (result["encrypted"], result["digestKeyChanged"]) = (json!(true), json!(true));
+    let pods = [pod(FIRST, exited(0, json!(Outcome::Succeeded(result))))];
+    let plan = step(&mut backup, "10:30:00", &pods, "True Verified");
+    assert!(plan.status.encrypted && plan.status.conditions[0].message.contains("hash of its ciphertext"));
+    assert!(plan.events.iter().any(|event| event.warning && event.reason == "DigestKeyChanged"));
+}

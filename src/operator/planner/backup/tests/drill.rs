@@ -7,6 +7,7 @@ use kvorum_core::transfer::{DrillResult, Outcome};
 
 use super::*;
 use crate::backup::drill::{DRILL_REQUEST, ObservedDrill, RESTORE_VERIFIED};
+use crate::backup::encryption::{DECRYPTION_VERIFIED, key_id};
 use crate::backup::schedule::{ObservedSchedule, SchedulePlan, plan};
 
 struct Fixture {
@@ -70,6 +71,7 @@ impl Fixture {
             rejection: None,
             archiver,
             drill,
+            readers: Default::default(),
             now: at(time),
         })
     }
@@ -251,4 +253,47 @@ fn turning_drills_off_removes_their_pod_and_status() {
     let plan = db.plan("10:31:00");
     assert_eq!((plan.delete_pods.len(), plan.status.drill), (1, None));
     assert_eq!(condition::find(&plan.status.conditions, RESTORE_VERIFIED), None);
+}
+
+#[test]
+fn decryption_is_verified_only_with_the_key_of_a_current_recipient() {
+    let decrypted_with = |recipient| {
+        let mut result = json!(DrillResult::default());
+        result["decryptedWith"] = json!([key_id(recipient)]);
+        exited(0, json!(Outcome::Succeeded(result)))
+    };
+    let verified = |db: &Fixture, time| summary(&db.plan(time).status.conditions, DECRYPTION_VERIFIED);
+    let mut db = Fixture::new();
+    encrypt(&mut db.schedule.spec.store, &["old", "offline"]);
+    db.step("10:30:00");
+    assert_eq!(verified(&db, "10:30:00"), "Unknown FirstDrill");
+    db.finish(decrypted_with("old"));
+    db.step("10:31:00");
+    assert_eq!(verified(&db, "10:31:00"), "True Decrypted");
+
+    // After a rotation, a drill of an older backup proves nothing, so another follows the next backup.
+    encrypt(&mut db.schedule.spec.store, &["new", "offline"]);
+    assert_eq!(db.step("11:00:00"), "True DrillPassed, running");
+    db.finish(decrypted_with("old"));
+    assert_eq!(db.step("11:01:00"), "True DrillPassed");
+    assert_eq!(verified(&db, "11:01:00"), "False NeverDecrypted");
+    db.back_up("11:02:00", "a");
+    assert_eq!(db.step("11:02:00"), "True DrillPassed, running");
+    db.finish(decrypted_with("new"));
+    db.step("11:03:00");
+
+    db.schedule.spec.drill = None;
+    assert_eq!(verified(&db, "11:04:00"), "True Decrypted");
+    let warns = |db: &Fixture, reason: &str| {
+        db.plan("11:04:00").events.iter().any(|event| event.warning && event.reason == reason)
+    };
+    encrypt(&mut db.schedule.spec.store, &["offline"]);
+    assert!(warns(&db, "NeverDecrypted"));
+    db.schedule.spec.store.encryption = None;
+    assert!(warns(&db, "ProtectionDisabled"));
+}
+
+#[test]
+fn a_key_id_is_the_start_of_the_recipients_sha256() {
+    assert_eq!(key_id("abc"), "ba7816bf8f01cfea");
 }

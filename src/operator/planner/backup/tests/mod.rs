@@ -4,6 +4,7 @@ mod archive;
 mod attempt;
 mod drill;
 mod model;
+mod reader;
 mod schedule;
 mod unrelated;
 
@@ -33,6 +34,11 @@ fn resource<T: DeserializeOwned>(mut spec: Value) -> T {
     let metadata =
         json!({ "name": "db", "uid": "abcdef", "generation": 1, "creationTimestamp": at("10:30:00") });
     parse(json!({ "metadata": metadata, "spec": spec }))
+}
+
+/// Turns on encryption. The planner does not parse recipients.
+fn encrypt(store: &mut kvorum_api::BackupStore, recipients: &[&str]) {
+    store.encryption = parse(json!({ "type": "Age", "recipients": recipients, "identitySecret": "key" }));
 }
 
 fn pod(name: &str, state: Value) -> Pod {
@@ -166,4 +172,23 @@ fn only_a_serving_cluster_with_its_data_is_backed_up() {
         let cluster = parse(json!({ "metadata": {}, "spec": spec, "status": status }));
         assert_eq!(ClusterState::of("db", Some(&cluster)).blocker().map(|cause| &*cause.reason), expected);
     }
+}
+
+#[test]
+fn encryption_is_refused_with_an_old_image_or_without_recipients() {
+    let mut spec = resource::<kvorum_api::KvorumBackup>(json!({})).spec;
+    let is_refused = |spec: &kvorum_api::KvorumBackupSpec, release: &str| {
+        let cluster = parse(json!({ "metadata": {}, "spec": {}, "status": { "kvorumVersion": release } }));
+        let state = super::encryption::cluster_state("db", Some(&cluster), &spec.store, &spec.pod);
+        matches!(state, ClusterState::Stopped(cause) if cause.reason == "ClusterTooOld")
+    };
+    assert!(!is_refused(&spec, "0.3"));
+    encrypt(&mut spec.store, &["a"]);
+    assert!(is_refused(&spec, "0.3") && !is_refused(&spec, "0.4"));
+    spec.pod.image = Some("kvorum:0.4.0".to_owned());
+    assert!(!is_refused(&spec, "0.3"));
+
+    assert_eq!(super::check_store("spec.store", &spec.store), Ok(()));
+    encrypt(&mut spec.store, &[]);
+    assert!(super::check_store("spec.store", &spec.store).unwrap_err().contains("install the current CRDs"));
 }

@@ -86,6 +86,7 @@ impl World {
                     rejection: None,
                     archiver: Default::default(),
                     drill: ObservedDrill { cluster: Some(&cluster), pods, desired_hash, rejection: None },
+                    readers: Default::default(),
                     now,
                 });
                 let result = summary(&plan.status.conditions, RESTORE_VERIFIED);

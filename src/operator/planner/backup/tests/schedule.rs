@@ -30,6 +30,7 @@ impl Fixture {
             rejection: None,
             archiver,
             drill: Default::default(),
+            readers: Default::default(),
             now: at(time),
         })
     }

@@ -45,6 +45,7 @@ impl Fixture {
                 rejection: None,
                 archiver: ObservedArchiver { pods, status: Some(&status), ..Default::default() },
                 drill: Default::default(),
+                readers: Default::default(),
                 now: at(time),
             });
             self.schedule.status = parse(json!(plan.status));

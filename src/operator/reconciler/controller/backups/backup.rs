@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumCluster};
 use kvorum_planner::backup::attempt::{self, BackupPlan, ObservedBackup};
-use kvorum_planner::backup::{Cause, ClusterState, adoption};
+use kvorum_planner::backup::{Cause, adoption, encryption};
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
@@ -39,14 +39,21 @@ async fn apply(
 ) -> Result<Duration, PlatformError> {
     let cluster = context.get_own_cluster(namespace, &backup.spec.cluster_name).await?;
     let pods = context.owned_pods(&backup, &backup.spec.cluster_name).await?;
-    let mut inputs = Inputs::new(context, &backup, cluster, pods);
+    let mut inputs = Inputs::new(context, &backup, cluster.clone(), pods);
     let mut plan = inputs.plan(context, &backup);
     if plan.create_pod
-        && let Some(pod) = &inputs.desired_pod
-        && let Some(rejection) = context.create_pod(pod).await?
+        && let Some(pod) = inputs.desired_pod.clone()
     {
-        inputs.blocker = Some(rejection);
-        plan = inputs.plan(context, &backup);
+        let rejection = match cluster.filter(|_| adoption::pending_id(&backup).is_none()) {
+            Some(cluster) => {
+                context.create_writer(pod, &cluster, &backup.spec.store, &backup.spec.pod).await?
+            }
+            None => context.create_pod(&pod).await?,
+        };
+        if rejection.is_some() {
+            inputs.blocker = rejection;
+            plan = inputs.plan(context, &backup);
+        }
     }
     let previous = backup.status.replace(plan.status.clone()).unwrap_or_default();
     if previous != plan.status {
@@ -58,7 +65,7 @@ async fn apply(
     }
     context.delete::<Pod>(namespace, &plan.delete_pods).await?;
     if let Some(id) = &plan.record_id {
-        context.annotate(&backup, adoption::BACKUP_ID, id).await?;
+        context.annotate(&backup, adoption::BACKUP_ID, Some(id)).await?;
     }
     Ok(plan.requeue_after)
 }
@@ -77,7 +84,8 @@ impl Inputs {
         cluster: Option<KvorumCluster>,
         pods: Vec<Pod>,
     ) -> Self {
-        let state = ClusterState::of(&backup.spec.cluster_name, cluster.as_ref());
+        let spec = &backup.spec;
+        let state = encryption::cluster_state(&spec.cluster_name, cluster.as_ref(), &spec.store, &spec.pod);
         Self {
             pods,
             blocker: attempt::blocker(backup, &state).cloned(),

@@ -6,6 +6,7 @@
 
 mod access;
 mod backup;
+mod digest_key;
 mod metrics;
 mod objects;
 mod schedule;

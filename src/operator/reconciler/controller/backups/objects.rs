@@ -144,8 +144,13 @@ impl BackupContext {
         written.map(drop).map_err(|error| failed::<K>("update the status of", &name, error))
     }
 
-    /// Fails if the object has been replaced by another with the same name.
-    pub(super) async fn annotate<K: Namespaced>(&self, object: &K, key: &str, value: &str) -> Result<()> {
+    /// Sets or removes an annotation. Fails if the object has been replaced by another with the same name.
+    pub(super) async fn annotate<K: Namespaced>(
+        &self,
+        object: &K,
+        key: &str,
+        value: Option<&str>,
+    ) -> Result<()> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         self.operator.tenure.require(format!("annotate {name}"))?;
         let patch =

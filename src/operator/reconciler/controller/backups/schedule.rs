@@ -1,4 +1,4 @@
-//! Observes one `KvorumBackupSchedule` with its archiver and drills, and carries out the plan.
+//! Observes one `KvorumBackupSchedule` with its archiver, drills and readers, and carries out the plan.
 
 use std::time::Duration;
 
@@ -7,16 +7,18 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use kvorum_api::{KvorumBackup, KvorumBackupSchedule, KvorumCluster};
 use kvorum_core::transfer::ArchiveStatus;
-use kvorum_planner::backup::ClusterState;
 use kvorum_planner::backup::archive::{ObservedArchiver, current_pod};
 use kvorum_planner::backup::drill::{ObservedDrill, is_drill_pod};
 use kvorum_planner::backup::pod::{SECRETS_HASH, pod_state};
+use kvorum_planner::backup::reader::{ObservedReaders, is_reader_pod};
 use kvorum_planner::backup::schedule::{self, ObservedSchedule, SCHEDULE_LABEL};
+use kvorum_planner::backup::{ClusterState, encryption};
 
 use super::objects::{cached_children, spec_hash};
 use super::{BackupContext, RETRY_INTERVAL, Reconcile};
 use crate::build::archiver::{archiver_pod, avoid_lost};
 use crate::build::drill::{drill_attempt, drill_pod};
+use crate::build::reader::reader_pod;
 use crate::build::secrets_hash::{secret_uses, secrets_hash};
 use crate::helper::JobState;
 use crate::helper_status;
@@ -31,8 +33,13 @@ impl Reconcile for KvorumBackupSchedule {
         let inputs = Inputs::new(context, self, cluster, backups, pods).await;
         context.metrics().observe_schedule(self, inputs.archive.as_ref(), inputs.now);
         let plan = schedule::plan(&inputs.observed(self));
-        let creates = plan.create_backup.is_some() || plan.create_archiver || plan.start_drill.is_some();
-        let deletes = !plan.delete_backups.is_empty() || !plan.delete_pods.is_empty();
+        let creates = plan.create_backup.is_some()
+            || plan.create_archiver
+            || plan.start_drill.is_some()
+            || !plan.start_readers.is_empty();
+        let deletes = !plan.delete_backups.is_empty()
+            || !plan.delete_pods.is_empty()
+            || !plan.remove_annotations.is_empty();
         let mut current = self.status.clone().unwrap_or_default();
         current.recoverable_window.clone_from(&plan.status.recoverable_window);
         if self.status.is_some() && current == plan.status && !creates && !deletes {
@@ -58,19 +65,33 @@ async fn apply(
     let cluster = context.get_own_cluster(namespace, &schedule.spec.cluster_name).await?;
     let backups = context.children(&schedule, &format!("{SCHEDULE_LABEL}={}", schedule.name_any())).await?;
     let pods = context.owned_pods(&schedule, &schedule.spec.cluster_name).await?;
+    if let Some(cluster) = cluster.as_ref().filter(|_| schedule.spec.store.age().is_some()) {
+        // The hash of the archiver's Secrets includes this one. A rejection is reported when a Pod needs it.
+        context.ensure_digest_key(cluster).await?;
+    }
     let inputs = Inputs::new(context, &schedule, cluster, backups, pods).await;
     let mut observed = inputs.observed(&schedule);
     let plan = schedule::plan(&observed);
     if let Some(backup) = &plan.create_backup {
         observed.rejection = context.create(backup, "BackupRejected").await?;
     }
-    if let Some(mut pod) = inputs.desired_pod.clone().filter(|_| plan.create_archiver) {
+    if let Some(mut pod) = inputs.desired_pod.clone().filter(|_| plan.create_archiver)
+        && let Some(cluster) = &inputs.cluster
+    {
         pod.annotations_mut().extend(inputs.secrets_hash.clone().map(|hash| (SECRETS_HASH.to_owned(), hash)));
         avoid_lost(&mut pod, &plan.lost_archivers);
-        observed.archiver.rejection = context.create_pod(&pod).await?;
+        let spec = &schedule.spec;
+        observed.archiver.rejection = context.create_writer(pod, cluster, &spec.store, &spec.pod).await?;
     }
     if let Some((start, pod)) = plan.start_drill.as_ref().zip(inputs.desired_drill.clone()) {
         observed.drill.rejection = context.create_pod(&drill_attempt(pod, start)).await?;
+    }
+    for start in &plan.start_readers {
+        if let Some(pod) = reader_pod(&schedule, inputs.cluster.as_ref(), &context.operator.image, start)
+            && let Some(rejection) = context.create_pod(&pod).await?
+        {
+            observed.readers.rejections.insert(start.id.clone(), rejection);
+        }
     }
     // A rejection changes the status, and keeps the objects that would have been replaced.
     let plan = schedule::plan(&observed);
@@ -81,6 +102,9 @@ async fn apply(
     }
     context.delete::<KvorumBackup>(namespace, &plan.delete_backups).await?;
     context.delete::<Pod>(namespace, &plan.delete_pods).await?;
+    for key in &plan.remove_annotations {
+        context.annotate(&schedule, key, None).await?;
+    }
     Ok(plan.requeue_after)
 }
 
@@ -90,6 +114,7 @@ struct Inputs {
     backups: Vec<KvorumBackup>,
     drills: Vec<Pod>,
     desired_drill: Option<Pod>,
+    readers: Vec<Pod>,
     /// The archivers.
     pods: Vec<Pod>,
     desired_pod: Option<Pod>,
@@ -107,18 +132,21 @@ impl Inputs {
         pods: Vec<Pod>,
     ) -> Self {
         let (drills, pods): (Vec<_>, Vec<_>) = pods.into_iter().partition(is_drill_pod);
+        let (readers, pods): (Vec<_>, Vec<_>) = pods.into_iter().partition(is_reader_pod);
+        let spec = &schedule.spec;
         let archive = fetch_archive_status(&pods).await;
         let now = context.operator.server.clock.now();
         let desired_pod = cluster
             .as_ref()
             .and_then(|cluster| archiver_pod(schedule, cluster, &context.operator.image, now));
         Self {
-            state: ClusterState::of(&schedule.spec.cluster_name, cluster.as_ref()),
+            state: encryption::cluster_state(&spec.cluster_name, cluster.as_ref(), &spec.store, &spec.pod),
             desired_drill: cluster
                 .as_ref()
                 .and_then(|cluster| drill_pod(schedule, cluster, &context.operator.image)),
             cluster,
             drills,
+            readers,
             secrets_hash: read_secrets_hash(context, schedule, desired_pod.as_ref()).await,
             desired_pod,
             backups,
@@ -149,6 +177,7 @@ impl Inputs {
             rejection: None,
             archiver,
             drill,
+            readers: ObservedReaders { pods: &self.readers, ..ObservedReaders::default() },
             now: self.now,
         }
     }

@@ -12,7 +12,7 @@ use super::helper_pods::{missing_dependency, status_address};
 use super::{Found, Kubernetes, failed};
 use crate::build::access::Access;
 use crate::build::import::{JOB_KEY, import_pod, migration_access};
-use crate::build::store::store_access;
+use crate::build::store::restore_access;
 use crate::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_failure, job_kinds};
 use crate::in_place::job_source;
 use crate::observed::Observed;
@@ -98,7 +98,7 @@ impl Kubernetes {
         field: &str,
     ) -> Result<(Access, HelperPodSettings), ImportFailure> {
         match (&restore.backup, &restore.schedule, &restore.store) {
-            (Some(backup), ..) => self.resolve_backup(&backup.name, kind, field).await,
+            (Some(backup), ..) => self.resolve_backup(&backup.name, restore, kind, field).await,
             (_, Some(schedule), _) => {
                 let read = self
                     .server
@@ -106,9 +106,9 @@ impl Kubernetes {
                     .get_opt(&schedule.name)
                     .await;
                 let spec = require(read, "KvorumBackupSchedule", &schedule.name, field)?.spec;
-                Ok((store_access(&spec.store, true), spec.pod))
+                Ok((restore_access(&spec.store, restore, kind), spec.pod))
             }
-            (.., Some(store)) => Ok((store_access(store, true), HelperPodSettings::default())),
+            (.., Some(store)) => Ok((restore_access(store, restore, kind), HelperPodSettings::default())),
             _ => Err(failure(
                 SourceInvalid,
                 format!("{field}.directory works only without Kubernetes; use store.persistentVolumeClaim"),
@@ -119,6 +119,7 @@ impl Kubernetes {
     async fn resolve_backup(
         &self,
         name: &str,
+        restore: &RestoreBootstrap,
         kind: JobKind,
         field: &str,
     ) -> Result<(Access, HelperPodSettings), ImportFailure> {
@@ -126,7 +127,7 @@ impl Kubernetes {
         let backup = require(read, "KvorumBackup", name, field)?;
         match backup.status.map(|status| (status.phase, status.backup_id)) {
             Some((Some(BackupPhase::Succeeded), Some(id))) => {
-                let mut access = store_access(&backup.spec.store, true);
+                let mut access = restore_access(&backup.spec.store, restore, kind);
                 access.args.push(if kind.is_read_only() { id } else { format!("--backup={id}") });
                 Ok((access, backup.spec.pod))
             }

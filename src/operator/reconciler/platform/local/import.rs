@@ -15,7 +15,7 @@ use tokio::process::Command;
 use super::{Local, folder};
 use crate::build::access::Access;
 use crate::build::import::{migration_access, target_access};
-use crate::build::store::store_access;
+use crate::build::store::{identity_access, restore_access};
 use crate::helper::{Failure, HelperReason, result_state};
 use crate::import::{Job, JobKind, JobRequest, JobState, Jobs, failure, job_kinds};
 use crate::in_place::job_source;
@@ -60,7 +60,7 @@ impl Local {
         let (name, (bootstrap, field)) =
             (request.kind.name(&observed.cluster.name), job_source(observed, request));
         let target = if request.kind.is_read_only() { Access::default() } else { member_access(observed) };
-        let mut access = target.and(source_access(&bootstrap, field)?);
+        let mut access = target.and(source_access(&bootstrap, request.kind, field)?);
         access.env.extend(bootstrap.transfer_pod.iter().flat_map(|pod| pod.env.clone()));
         self.spawn_job(&name, request, &access)
             .map_err(|error| failure(ImportFailed, format!("cannot start {name}: {error}")))
@@ -124,11 +124,14 @@ fn member_access(observed: &Observed) -> Access {
     access
 }
 
-fn source_access(bootstrap: &Bootstrap, field: &str) -> Result<Access, ImportFailure> {
+fn source_access(bootstrap: &Bootstrap, kind: JobKind, field: &str) -> Result<Access, ImportFailure> {
     let Some(restore) = &bootstrap.restore else { return Ok(migration_access(bootstrap)) };
     match (&restore.directory, &restore.store) {
-        (Some(path), _) => Ok(Access { args: vec![format!("--store=file://{path}")], ..Access::default() }),
-        (_, Some(store)) if store.url.is_some() => Ok(store_access(store, true)),
+        (Some(path), _) => {
+            let store = Access { args: vec![format!("--store=file://{path}")], ..Access::default() };
+            Ok(store.and(identity_access(restore.identity_secret.as_deref())))
+        }
+        (_, Some(store)) if store.url.is_some() => Ok(restore_access(store, restore, kind)),
         _ => Err(failure(
             SourceInvalid,
             format!(
