@@ -16,6 +16,9 @@ use crate::pod_status::{self, ContainerState};
 /// The name of the container that runs `kvorumctl`.
 pub const CONTAINER: &str = "kvorumctl";
 
+/// The path of `kvorumctl` in the image.
+pub const PROGRAM: &str = "/usr/local/bin/kvorumctl";
+
 const LOG_CHARACTERS_MAX: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

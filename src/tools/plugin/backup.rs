@@ -143,11 +143,18 @@ pub(crate) async fn backups_of(session: &Session, cluster: &str) -> Result<Vec<K
     Ok(all.into_iter().filter(|backup| backup.spec.cluster_name == cluster).collect())
 }
 
-async fn find_schedule(session: &Session, cluster: &str, name: Option<&str>) -> Result<KvorumBackupSchedule> {
+pub(crate) async fn find_schedule(
+    session: &Session,
+    cluster: &str,
+    name: Option<&str>,
+) -> Result<KvorumBackupSchedule> {
     if let Some(name) = name {
         let schedule: KvorumBackupSchedule = session.get(name).await?;
         let owner = &schedule.spec.cluster_name;
-        ensure!(owner == cluster, "--schedule={name} backs up {owner}, not {cluster}; use --store or --pvc");
+        ensure!(
+            owner == cluster,
+            "--schedule={name} backs up {owner}, not {cluster}; name a schedule of {cluster}"
+        );
         return Ok(schedule);
     }
     only(schedules_of(session, cluster).await?).map_err(|names| match names.as_str() {

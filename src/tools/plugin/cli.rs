@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use kvorum_ctl::past_flags;
 
 use crate::kubeconfig::Connection;
 use crate::output::Format;
-use crate::{backup, confirm, ctl, logs, members, migrate, promote, recover, report, restore, status, top};
+use crate::{
+    backup, confirm, ctl, logs, members, migrate, past, promote, recover, report, restore, status, top,
+};
 
 /// Inspect and operate Kvorum clusters.
 #[derive(Parser)]
@@ -29,6 +32,15 @@ pub(crate) enum Command {
     Top(top::Args),
     /// Run an etcdctl command against a cluster
     Ctl(ctl::Args),
+    /// List the versions of a key or prefix, or print an earlier value
+    #[command(args = past_flags("history"))]
+    History(past::Args),
+    /// Show what has changed under a prefix between two points
+    #[command(args = past_flags("diff"))]
+    Diff(past::Args),
+    /// Return a prefix to an earlier point, while the cluster runs
+    #[command(args = past_flags("undo"))]
+    Undo(past::Args),
     /// Take a backup now
     Backup(backup::Args),
     /// Restore a backup or a point in time, into a new cluster or in place

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kvorum_api::{KvorumCluster, KvorumClusterStatus, MemberHealth, MemberRole, MemberStatus};
 use kvorum_client::{Identity, Tls};
+use kvorum_ctl::Remote;
 use kvorum_planner::names::CLIENT_PORT;
 
 use crate::cli::Target;
@@ -38,7 +39,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<u8> {
         Some(name) => members::find(&status, name)?,
         None => default_member(&cluster, &status)?,
     };
-    execute(session, &cluster, &[member], args.command).await
+    execute(session, &cluster, &[member], args.command, None).await
 }
 
 /// Runs a kvorumctl command with `endpoints` as its endpoints, and returns its exit code.
@@ -47,6 +48,7 @@ pub(crate) async fn execute(
     cluster: &KvorumCluster,
     endpoints: &[&MemberStatus],
     command: Vec<OsString>,
+    remote: Option<Remote>,
 ) -> Result<u8> {
     let (status, access) = (status_of(cluster), Access::load(session, cluster).await?);
     let mut flags = access.flags(endpoints);
@@ -69,7 +71,11 @@ pub(crate) async fn execute(
     }
     let flags = flags.into_iter().map(|(flag, value)| OsString::from(format!("--{flag}={value}")));
     let argv = ["kvorumctl".into()].into_iter().chain(flags).chain(command);
-    let code = tokio::task::spawn_blocking(|| kvorum_ctl::run(argv)).await?;
+    let code = tokio::task::spawn_blocking(|| match remote {
+        Some(remote) => kvorum_ctl::run_with_remote(argv, remote),
+        None => kvorum_ctl::run(argv),
+    })
+    .await?;
     forwards.iter().filter_map(|forward| forward.failure.get()).for_each(output::note);
     Ok(code)
 }
@@ -90,6 +96,16 @@ pub(crate) fn default_member<'a>(
     };
     let best = status.members.iter().max_by_key(rank);
     best.with_context(|| format!("{name} has no members yet; see `kubectl kvorum status {name}`"))
+}
+
+/// Returns the members, with [`default_member`] first.
+pub(crate) fn all_members<'a>(
+    cluster: &KvorumCluster,
+    status: &'a KvorumClusterStatus,
+) -> Result<Vec<&'a MemberStatus>> {
+    let first = default_member(cluster, status)?;
+    let others = status.members.iter().filter(|member| member.name != first.name);
+    Ok(std::iter::once(first).chain(others).collect())
 }
 
 fn has_flag(command: &[OsString], flag: &str) -> bool {

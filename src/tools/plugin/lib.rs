@@ -18,7 +18,9 @@ mod logs;
 mod members;
 mod migrate;
 mod output;
+mod past;
 mod promote;
+mod reader;
 mod recover;
 mod redact;
 mod report;
@@ -68,6 +70,9 @@ async fn dispatch(cli: Cli) -> Result<u8> {
     match cli.command {
         Command::Ctl(args) => return ctl::run(session, args).await,
         Command::Top(args) => return top::run(session, args).await,
+        Command::History(args) => return past::run(session, "history", args).await,
+        Command::Diff(args) => return past::run(session, "diff", args).await,
+        Command::Undo(args) => return past::run(session, "undo", args).await,
         Command::Status(args) => status::run(session, args).await?,
         Command::Backup(args) => backup::run(session, args).await?,
         Command::Restore(args) => restore::run(session, *args).await?,

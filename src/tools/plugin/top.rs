@@ -35,10 +35,7 @@ pub(crate) async fn run(session: &Session, args: Args) -> Result<u8> {
     let command = command(&args, session.format)?;
     let cluster = session.cluster(args.target.cluster.as_deref()).await?;
     let status = status_of(&cluster);
-    let first = ctl::default_member(&cluster, &status)?;
-    let others = status.members.iter().filter(|member| member.name != first.name);
-    let endpoints: Vec<_> = std::iter::once(first).chain(others).collect();
-    ctl::execute(session, &cluster, &endpoints, command).await
+    ctl::execute(session, &cluster, &ctl::all_members(&cluster, &status)?, command, None).await
 }
 
 fn command(args: &Args, format: Option<Format>) -> Result<Vec<OsString>> {

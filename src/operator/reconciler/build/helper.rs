@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::ResourceExt;
 use kvorum_api::{HelperPodSettings, KvorumClusterSpec};
 pub(crate) use kvorum_planner::backup::pod::SPEC_HASH;
-use kvorum_planner::helper::{CONTAINER, short_hash};
+use kvorum_planner::helper::{CONTAINER, PROGRAM, short_hash};
 pub(crate) use kvorum_planner::names::HELPER_LABEL;
 
 use super::access::Access;
@@ -135,7 +135,7 @@ impl Helper<'_> {
             name: CONTAINER.to_owned(),
             image: Some(image.clone()),
             image_pull_policy: Some(self.image.pull_policy.clone()),
-            command: Some(vec!["/usr/local/bin/kvorumctl".to_owned()]),
+            command: Some(vec![PROGRAM.to_owned()]),
             args: Some(args),
             env: some_list(&[self.settings.env.as_slice(), self.access.env.as_slice()].concat()),
             env_from: some_list(&self.access.env_from),

@@ -6,7 +6,7 @@ use crate::{bench, discovery, recover, top};
 
 pub(super) fn all() -> Vec<Command> {
     vec![
-        super::backup::command().hidden(super::undo::serve()),
+        super::backup::command().hidden(super::undo::serve()).hidden(super::undo::relay()),
         super::undo::history(),
         super::undo::diff(),
         super::undo::undo(),

@@ -70,6 +70,11 @@ pub(super) fn serve() -> Command {
         undo::serve,
     )
     .flags(scope_flags())
+    .flags([text("socket", "", "Serve one connection on this Unix socket instead")])
+}
+
+pub(super) fn relay() -> Command {
+    online("relay <SOCKET>", "Joins the socket of serve-past to standard input and output", undo::relay)
 }
 
 /// Returns the flags of `history`, `diff` or `undo` that apply with a remote store, without the global ones.

@@ -5,6 +5,7 @@ mod history;
 mod output;
 mod plan;
 mod run;
+mod socket;
 
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason, TransferError};
@@ -13,6 +14,7 @@ use kvorum_undo::{Connect, Connection, Keys, LocalStore, Past, Point, Store};
 pub(super) use diff::run as diff;
 pub(super) use history::run as history;
 pub(super) use run::run as undo;
+pub(super) use socket::relay;
 
 use crate::backup::options;
 use crate::backup::output::{progress, warn};
@@ -33,8 +35,10 @@ pub struct Remote {
 /// The serving end of a [`Remote`].
 pub(super) async fn serve(mut session: Session) -> Result<(), Failure> {
     session.printer()?;
-    let connection =
-        Connection { reader: Box::new(tokio::io::stdin()), writer: Box::new(tokio::io::stdout()) };
+    let connection = match session.flags.non_empty("socket") {
+        Some(path) => socket::accept(path.as_ref()).await?,
+        None => Connection { reader: Box::new(tokio::io::stdin()), writer: Box::new(tokio::io::stdout()) },
+    };
     kvorum_undo::serve(local_store(&session.flags), connection).await.map_err(failure)
 }
 
