@@ -128,7 +128,7 @@ long-simulation:
 
 long-migration: tools
 	tests/tools/install.sh kube
-	cargo test $(BUILD) --test it -- --ignored migration::
+	cargo test $(BUILD) --test it -- --ignored migration:: undo_apiserver::
 
 long-switch: build
 	tests/tools/install.sh switch

@@ -284,6 +284,21 @@ pub(crate) fn validation(bench: &'static Bench) -> Result<()> {
             "{url: 's3://b', credentialsSecret: s, encryption: {type: AES256, kmsKeyId: k}}",
             "requires type KMS",
         ),
+        (
+            "store",
+            "{persistentVolumeClaim: {claimName: c}, encryption: {type: Age}}",
+            "at least one public key",
+        ),
+        (
+            "store",
+            "{persistentVolumeClaim: {claimName: c}, encryption: {type: Age, recipients: [AGE-SECRET-KEY-1]}}",
+            "each must be a public key",
+        ),
+        (
+            "store",
+            "{url: 's3://b', credentialsSecret: s, encryption: {type: KMS, identitySecret: s}}",
+            "require type Age",
+        ),
         ("store", "{persistentVolumeClaim: {claimName: c}, caSecret: s}", "require store.url"),
         ("store", "{persistentVolumeClaim: {claimName: c, path: a/../..}}", "must be a relative path"),
     ] {

@@ -77,6 +77,7 @@ const STANDALONE: &[(&str, &str, Standalone)] = &[
     ("backups", "archiver-node-lost", crate::archiver::node_lost),
     ("backups", "restore-drill", crate::drills::damaged_segment),
     ("backups", "restore-drill-compacted", crate::drills::compacted),
+    ("backups", "encrypted-undo", crate::encryption::undo_and_restore),
     ("backups", "gitops-health-rules", crate::gitops::health_rules),
     ("backups", "gitops-helm", crate::gitops::helm),
     ("backups", "gitops-plugin-requests", crate::gitops::plugin_requests),

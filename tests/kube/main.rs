@@ -19,6 +19,7 @@ mod cluster;
 mod copies;
 mod disasters;
 mod drills;
+mod encryption;
 mod external;
 mod failures;
 mod figures;

@@ -85,6 +85,12 @@ impl ObjectStore {
             .collect())
     }
 
+    pub(crate) async fn read(&self, key: &str) -> Result<Vec<u8>> {
+        let output = request("GET", &format!("{BUCKET}/{key}"), "").await?;
+        ensure!(output.status.success(), "cannot read {key}: {output:?}");
+        Ok(output.stdout)
+    }
+
     pub(crate) async fn overwrite(&self, key: &str, body: &str) -> Result<()> {
         ensure!(put(&format!("{BUCKET}/{key}"), body).await?, "cannot write {key}");
         Ok(())

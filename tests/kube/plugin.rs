@@ -1,7 +1,7 @@
 //! Runs the plugin through kubectl, on a cluster with TLS and auth.
 
 use std::os::unix::fs::symlink;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -51,11 +51,16 @@ impl Plugin {
         Ok(())
     }
 
+    /// Starts the command. kubectl replaces itself with the plugin, so killing the child kills that.
+    pub(crate) fn spawn(&self, line: &str) -> Result<Child> {
+        Ok(self.command(&format!("kvorum -n {NAMESPACE} {line}")).stdout(Stdio::null()).spawn()?)
+    }
+
     pub(crate) fn run(&self, line: &str) -> Result<String> {
         self.kubectl(&format!("kvorum -n {NAMESPACE} {line}"))
     }
 
-    fn json(&self, line: &str) -> Result<Value> {
+    pub(crate) fn json(&self, line: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.run(&format!("{line} -o json"))?)?)
     }
 

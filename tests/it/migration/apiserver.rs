@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 
 use super::fixture::*;
@@ -65,6 +67,14 @@ impl<'a> ApiServer<'a> {
              --token=test-token --cache-dir={directory}/cache {arguments}"
         );
         run(tool("kubectl"), &line).await
+    }
+
+    pub(crate) fn client(&self) -> kube::Client {
+        let mut config = kube::Config::new(format!("https://{}:6443", self.address.ip()).parse().unwrap());
+        let ca = CertificateDer::from_pem_file(self.folder.join("ca.pem")).unwrap();
+        config.root_cert = Some(vec![ca.to_vec()]);
+        config.auth_info.token = Some("test-token".into());
+        config.try_into().unwrap()
     }
 
     /// Writes objects of several kinds, including an Event, which has an etcd lease.

@@ -59,7 +59,7 @@ pub(super) async fn contents(client: &Client) -> (i64, Vec<KeyValue>) {
 }
 
 /// Runs a program without quoting. Returns standard output, or standard error if it fails.
-pub(super) async fn run(program: PathBuf, arguments: &str) -> Result<String, String> {
+pub(crate) async fn run(program: PathBuf, arguments: &str) -> Result<String, String> {
     let mut command = tokio::process::Command::new(program);
     let output = command.args(arguments.split_whitespace()).kill_on_drop(true).output().await.unwrap();
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
