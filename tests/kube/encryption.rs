@@ -3,7 +3,7 @@
 use age::pq::Identity;
 use age::secrecy::ExposeSecret;
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::backups::{BACKUP, Resource, SCHEDULE, SECURE, wait_for_no_helpers};
 use crate::bench::{Bench, NAMESPACE};
@@ -86,10 +86,10 @@ impl Fixture {
         }
         self.wait_archived(5)?;
         plugin.run("ctl vault -- compact 5")?;
-        for key in block_on(store.keys(NAME))?.iter().filter(|key| key.contains(".zst")) {
-            let object = block_on(store.read(key))?;
-            let is_encrypted = object.windows(21).any(|bytes| bytes == b"age-encryption.org/v1");
-            ensure!(is_encrypted, "{key} is not encrypted");
+        let keys = block_on(store.keys(NAME))?;
+        for key in keys.iter().filter(|key| key.ends_with("/manifest.json") || key.ends_with("/chain.json")) {
+            let document: Value = serde_json::from_slice(&block_on(store.read(key))?)?;
+            ensure!(document["encryption"] == "age", "{key} is not encrypted");
         }
 
         let undo = "undo vault /app/ --to-revision=3";
