@@ -3,7 +3,7 @@
 #
 #   run.sh PROGRAMS TOOLS
 #
-# SOURCES and VICTIMS select the trials, and LEASES adds idle leases.
+# SOURCES and VICTIMS select the trials, and LEASES adds idle leases. BACKLOG=N measures the way back with N revisions.
 # tests/tools/switch-trial/main.go describes what one trial checks.
 set -euo pipefail
 programs=$1 tools=$2
@@ -16,6 +16,6 @@ for source in "${sources[@]}"; do
   for victim in "${victims[@]}"; do
     echo "=== source $source, victim $victim"
     "$tools/switch-trial" -source "$server" -kill "${victim#none}" -kube-apiserver "$tools/kube-apiserver" \
-      -kvorum "$programs/kvorum" -kvorumctl "$programs/kvorumctl" -leases "${LEASES:-0}"
+      -kvorum "$programs/kvorum" -kvorumctl "$programs/kvorumctl" -leases "${LEASES:-0}" -backlog "${BACKLOG:-0}"
   done
 done

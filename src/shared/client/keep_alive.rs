@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use kvorum_core::types::LeaseId;
 use kvorum_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::sync::mpsc;
@@ -19,6 +22,12 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// The most unread responses to keep. Later ones are dropped.
 const QUEUE_CAPACITY: usize = 16;
+
+/// Up to this many leases get a stream each. More leases share the streams.
+const STREAMS_MAX: usize = 32;
+/// The most unanswered renewals on one stream.
+const PIPELINE_DEPTH: usize = 128;
+const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renews a lease in the background until it is dropped.
 #[derive(Debug)]
@@ -46,6 +55,38 @@ impl Client {
     /// Renews a lease once. The response has a TTL of 0 if the lease does not exist.
     pub async fn keep_alive_once(&self, lease: LeaseId) -> Result<LeaseKeepAliveResponse, Error> {
         Renewer::new(self.clone(), lease).renew(self.timeouts.call).await
+    }
+
+    /// Renews each lease once. Returns the responses, and an error if some are missing.
+    ///
+    /// Many leases go to the leader, because another member of etcd passes each on in an HTTP request of its own.
+    #[doc(hidden)]
+    pub async fn keep_alive_each(&self, leases: &[LeaseId]) -> (Vec<LeaseKeepAliveResponse>, Option<Error>) {
+        let has_choice = leases.len() > STREAMS_MAX && self.endpoints.len() > 1;
+        let leader = if has_choice { self.find_leader().await } else { None };
+        let client = leader.as_ref().unwrap_or(self);
+        let shares = leases.chunks(leases.len().div_ceil(STREAMS_MAX).max(1));
+        let results =
+            join_all(shares.map(|share| Renewer::new(client.clone(), share[0]).renew_each(share))).await;
+        let (responses, errors): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+        (responses.concat(), errors.into_iter().flatten().next())
+    }
+
+    /// Returns a client of the endpoint that says it is the leader.
+    #[doc(hidden)]
+    pub async fn find_leader(&self) -> Option<Client> {
+        let ask = |member: Client| async move {
+            (member.clone().with_call_timeout(LEADER_SEARCH_TIMEOUT).status().await, member)
+        };
+        let mut statuses: FuturesUnordered<_> = self.clone().patient(false).each().map(ask).collect();
+        while let Some((status, member)) = statuses.next().await {
+            if status
+                .is_ok_and(|status| status.header.is_some_and(|header| header.member_id == status.leader))
+            {
+                return Some(member);
+            }
+        }
+        None
     }
 
     /// Starts renewing a lease. The first renewal must succeed within the call timeout.
@@ -88,6 +129,33 @@ impl Renewer {
             sleep_until(self.last_sent + ttl / 3).await;
             limit = ttl.saturating_sub(self.last_sent.elapsed());
         }
+    }
+
+    async fn renew_each(mut self, leases: &[LeaseId]) -> (Vec<LeaseKeepAliveResponse>, Option<Error>) {
+        let mut responses = Vec::with_capacity(leases.len());
+        while let Some(&LeaseId(id)) = leases.get(responses.len()) {
+            self.request.id = id;
+            match self.renew(self.client.timeouts.call).await {
+                Ok(response) => responses.push(response),
+                Err(error) => return (responses, Some(error)),
+            }
+            let next = &leases[responses.len()..];
+            self.pipeline(&next[..next.len().min(PIPELINE_DEPTH)], &mut responses).await;
+        }
+        (responses, None)
+    }
+
+    /// Sends all requests at once. After a failure it drops the stream, so that `renew` deals with the cause.
+    async fn pipeline(&mut self, leases: &[LeaseId], responses: &mut Vec<LeaseKeepAliveResponse>) {
+        let Some((endpoint, mut stream)) = self.stream.take() else { return };
+        leases.iter().for_each(|&LeaseId(id)| stream.send(LeaseKeepAliveRequest { id }));
+        for lease in leases {
+            match timeout(self.client.timeouts.call, stream.responses.next()).await {
+                Ok(Some(Ok(response))) if response.id == lease.0 => responses.push(response),
+                _ => return,
+            }
+        }
+        self.stream = Some((endpoint, stream));
     }
 
     /// Renews the lease within `limit`, reconnecting and refreshing the token as needed.

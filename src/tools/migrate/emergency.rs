@@ -2,6 +2,9 @@
 //!
 //! The command adds an empty role as a record, and then disarms the fences. A process that raises a fence looks for a record
 //! before and after, so either the command sees the fence or its owner sees the record.
+//!
+//! A target stops reading the source when the migration is finished. It first marks its fence with another role and then looks
+//! for a record, so either the command sees the mark and refuses, or the target sees the record.
 
 use kvorum_client::Client;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
@@ -19,11 +22,21 @@ use crate::state::{SwitchState, refused};
 /// Each round is lost only to a fence that is raised at the same time.
 const ROUNDS: usize = 5;
 
-/// Without `is_confirmed`, it only states the loss. It refuses if `target` is given and still serves its clients.
+/// What the user has confirmed about the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assurance {
+    None,
+    /// No client can use it now.
+    TargetStopped,
+    /// It will never serve again.
+    TargetDeleted,
+}
+
+/// Without an assurance, it only states the loss. It refuses if `target` is given and still serves its clients.
 pub async fn emergency_return(
     source: &Client,
     target: Option<&Client>,
-    is_confirmed: bool,
+    assurance: Assurance,
 ) -> Result<MigrationStatus, TransferError> {
     if let Some(target) = target
         && let Ok(standby) = target.clone().patient(false).call(&StatusRequest {}).await
@@ -43,20 +56,17 @@ pub async fn emergency_return(
     if let Some(id) = alarms.iter().find(|id| !is_fence(**id)) {
         return Err(refused(format!("{}, which is no fence; repair it first", fence::describe_alarm(*id))));
     }
-    if !is_confirmed {
+    refuse_if_finished(&member, &alarms, assurance).await?;
+    if assurance == Assurance::None {
         return Err(
             FailureReason::ConfirmationRequired.error(describe_loss(head.revision, !alarms.is_empty()))
         );
     }
     for _ in 0..ROUNDS {
-        let name = return_record(source::auth_status(&member).await?.auth_revision);
-        match member.call(&pb::AuthRoleAddRequest { name }).await {
-            Err(error) if error.text() != Some("etcdserver: role name already exists") => {
-                return Err(failure(error));
-            }
-            _ => {}
-        }
-        for id in fence::list(&member).await?.into_iter().filter(|id| is_fence(*id)) {
+        add_role(&member, return_record(source::auth_status(&member).await?.auth_revision)).await?;
+        let alarms = fence::list(&member).await?;
+        refuse_if_finished(&member, &alarms, assurance).await?;
+        for id in alarms.into_iter().filter(|id| is_fence(*id)) {
             fence::disarm(&member, id).await?;
         }
         if !fence::refuses_writes(&member).await? {
@@ -84,15 +94,55 @@ fn describe_loss(revision: i64, is_locked: bool) -> String {
     format!(
         "an emergency return loses every write that the target acknowledged after revision {revision}; {extent}; \
          it also loses the target's changes to users and roles, and leases may have ended; the source will reuse \
-         revisions that clients have seen, so you must restart every client; after `finish`, the target no longer \
-         notices an emergency return, so never start it again; make sure that the target is stopped \
+         revisions that clients have seen, so you must restart every client; make sure that the target is stopped \
          or that no client can reach it, and add --target-stopped"
     )
 }
 
+fn finished_mark(fence: u64) -> String {
+    format!("kvorum-finished-{fence:x}")
+}
+
+async fn refuse_if_finished(
+    source: &Client,
+    fences: &[u64],
+    assurance: Assurance,
+) -> Result<(), TransferError> {
+    let roles = list_roles(source).await?;
+    if assurance == Assurance::TargetDeleted || !fences.iter().any(|id| roles.contains(&finished_mark(*id))) {
+        return Ok(());
+    }
+    Err(FailureReason::ConfirmationRequired.error(
+        "the migration is finished, so the target would not notice an emergency return, and both clusters would \
+         accept writes; the source lacks every write since it was locked; restore the target from a backup, or \
+         delete its data, plan to restart every client, and add --target-deleted",
+    ))
+}
+
+/// Makes later emergency returns refuse. Returns false if one has already made the source the primary.
+pub(crate) async fn rule_out(
+    source: &Client,
+    import: &Import,
+    standby: &StandbyStatus,
+) -> Result<bool, TransferError> {
+    add_role(source, finished_mark(standby.fence())).await?;
+    Ok(!give_way(source, import, standby).await?)
+}
+
+async fn add_role(source: &Client, name: String) -> Result<(), TransferError> {
+    match source.call(&pb::AuthRoleAddRequest { name }).await {
+        Err(error) if error.text() != Some("etcdserver: role name already exists") => Err(failure(error)),
+        _ => Ok(()),
+    }
+}
+
+async fn list_roles(source: &Client) -> Result<Vec<String>, TransferError> {
+    Ok(source.call(&pb::AuthRoleListRequest {}).await.map_err(failure)?.roles)
+}
+
 /// Returns the source's latest record, whether or not it concerns this target.
 pub(crate) async fn latest_record(source: &Client) -> Result<Option<u64>, TransferError> {
-    Ok(latest_return_record(&source.call(&pb::AuthRoleListRequest {}).await.map_err(failure)?.roles))
+    Ok(latest_return_record(&list_roles(source).await?))
 }
 
 /// Returns the record of an emergency return from the promoted cluster that `standby` describes.

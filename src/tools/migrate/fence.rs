@@ -126,6 +126,20 @@ pub(crate) fn describe_alarm(id: u64) -> String {
     }
 }
 
+/// Explains a fence that the target does not know.
+pub(crate) async fn describe_unknown(source: &Client, target: &Client) -> Option<String> {
+    let fences: Vec<_> = list(source).await.ok()?.into_iter().filter(|id| is_fence(*id)).collect();
+    fences.first()?;
+    // The target records a fence before it is raised.
+    let standby = target.call(&StatusRequest {}).await.ok()?;
+    let id = fences.into_iter().find(|id| *id != standby.fence() && !standby.is_released(*id))?;
+    Some(format!(
+        "the source is locked by fence {id:x}, which the target does not know: another cluster was promoted, or the \
+         target's data was rolled back and lacks the writes since its promotion; find the cluster with the latest \
+         writes before you run `kvorumctl migrate unlock`"
+    ))
+}
+
 /// Aborts an attempt to promote, unless it has ended or has another fence than `only`. Returns the status after that.
 pub(crate) async fn abort(
     import: &Import,
@@ -158,7 +172,8 @@ pub(crate) async fn lock_former_primary(
     {
         return Err(refused("the source is a standby now, so it is not the former primary"));
     }
-    if !raise_again(&member, import, standby).await? {
+    if !raise_again(&member, import, standby).await? || !emergency::rule_out(&member, import, standby).await?
+    {
         return Ok(None);
     }
     let revision = source::head(&member).await?.revision;

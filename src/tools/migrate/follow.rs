@@ -296,7 +296,7 @@ impl Follower<'_> {
                 report.send_modify(|status| status.switch = describe(&standby).switch);
             }
             // The feed reports an unreachable source.
-            if let Ok((member, head)) = source::current_member(&migration.source).await {
+            if let Ok((member, head)) = source::current_leader(&migration.source).await {
                 let mut result = self.keep_sealed(import, &member, &standby, &mut protection).await;
                 if result.is_ok() && (options.standby || standby.switch.is_some()) {
                     result = sync.run_once(&member, head, &standby).await;

@@ -22,27 +22,24 @@ pub(crate) async fn list(client: &Client) -> Result<BTreeSet<i64>, Error> {
 pub(crate) async fn read(client: &Client, known: &Ttls) -> Result<Ttls, Error> {
     let ids = list(client).await?;
     let rereads = ids.len() <= REREAD_MAX;
-    for_each(ids, |id| async move {
+    let ttl_of = |id| async move {
         match known.get(&id).filter(|_| !rereads) {
-            Some(ttl) => Ok(*ttl),
-            None => Ok(client.call(&pb::LeaseTimeToLiveRequest { id, keys: false }).await?.granted_ttl),
+            Some(ttl) => Ok::<_, Error>((id, *ttl)),
+            None => Ok((id, client.call(&pb::LeaseTimeToLiveRequest { id, keys: false }).await?.granted_ttl)),
         }
-    })
-    .await
+    };
+    let mut ttls: Ttls = stream::iter(ids).map(ttl_of).buffer_unordered(IN_FLIGHT).try_collect().await?;
+    ttls.retain(|_, ttl| *ttl > 0);
+    Ok(ttls)
 }
 
 /// Renews the leases, and returns those that exist.
 pub(crate) async fn renew(client: &Client, ids: BTreeSet<i64>) -> Result<Ttls, Error> {
-    for_each(ids, |id| async move { Ok(client.keep_alive_once(LeaseId(id)).await?.ttl) }).await
-}
-
-async fn for_each<F: Future<Output = Result<i64, Error>>>(
-    ids: BTreeSet<i64>,
-    ttl_of: impl Fn(i64) -> F,
-) -> Result<Ttls, Error> {
-    let ttl_of = &ttl_of;
-    let requests = stream::iter(ids).map(|id| async move { ttl_of(id).await.map(|ttl| (id, ttl)) });
-    let mut ttls: Ttls = requests.buffer_unordered(IN_FLIGHT).try_collect().await?;
-    ttls.retain(|_, ttl| *ttl > 0);
-    Ok(ttls)
+    let ids: Vec<_> = ids.into_iter().map(LeaseId).collect();
+    match client.keep_alive_each(&ids).await {
+        (_, Some(error)) => Err(error),
+        (leases, None) => {
+            Ok(leases.iter().filter(|lease| lease.ttl > 0).map(|lease| (lease.id, lease.ttl)).collect())
+        }
+    }
 }

@@ -45,7 +45,7 @@ use kvorum_transfer::SOURCE_PREFIX;
 use kvorum_transfer::feed::{FeedError, Position};
 use kvorum_transfer::load::{self, LoadError};
 
-pub use emergency::emergency_return;
+pub use emergency::{Assurance, emergency_return};
 pub use failover::{FailoverOptions, fail_over};
 pub use follow::FollowOptions;
 pub use forward::stop_forwarding;
@@ -72,10 +72,11 @@ pub async fn status(target: &Client, source: Option<&Client>) -> Result<Migratio
     let standby = target.call(&StatusRequest {}).await.map_err(LoadError::from)?;
     let mut status = describe(&standby);
     if let (Some(source), Some(position), Phase::Following) = (source, position(&standby), standby.phase()) {
-        let (_, head) = source::current_member(source).await?;
+        let (member, head) = source::current_member(source).await?;
         position.check_precedes(head).map_err(source_changed)?;
         status.source_revision = Some(head.revision);
         status.lag_revisions = Some(head.revision - position.revision);
+        status.error = fence::describe_unknown(&member, target).await;
     }
     // The state of the way back matters most when the source is down.
     if let (Some(source), Some(switch), true) = (source, &mut status.switch, standby.is_mirroring()) {
@@ -87,7 +88,7 @@ pub async fn status(target: &Client, source: Option<&Client>) -> Result<Migratio
                     lag @ 0.. => switch.mirror_lag_revisions = Some(lag),
                     _ if now.is_mirroring() => {
                         status.error =
-                            Some("the source is ahead, so another client has written to it".to_owned());
+                            Some("the source is ahead: another client has written to it, or the target's data was rolled back".to_owned());
                     }
                     _ => {}
                 }

@@ -44,7 +44,7 @@ impl Migration {
         if standby.mode() != Mode::Idle {
             return Err(refused("the target is forwarding or locking the source; add --fence").into());
         }
-        let (member, head) = source::current_member(&self.source).await?;
+        let (member, head) = source::current_leader(&self.source).await?;
         position.check_precedes(head)?;
         self.enforce(self.survey(&member, &standby, false).await?.findings(), &[Hazard::OpenAccess])?;
         let file = source::download(&member, &self.scratch_dir, |_, _| {}).await?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -15,6 +16,8 @@ use kvorum_transfer::feed::{self, Position, ZERO};
 use kvorum_transfer::load::{LoadError, blocking};
 
 pub(crate) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+/// A leader that is cut off does not know it at once.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Older releases cannot report their auth status.
 const VERSION_MIN: (u64, u64) = (3, 5);
 
@@ -49,6 +52,16 @@ pub(crate) async fn current_member(source: &Client) -> Result<(Client, Position)
         }
     }
     Err(unavailable(last))
+}
+
+/// Like [`current_member`], but prefers the leader. Every other member passes writes and lease requests on to it.
+pub(crate) async fn current_leader(source: &Client) -> Result<(Client, Position), TransferError> {
+    if let Some(leader) = source.find_leader().await
+        && let Ok(head) = feed::head(&leader.clone().with_call_timeout(LEADER_TIMEOUT)).await
+    {
+        return Ok((leader, head));
+    }
+    current_member(source).await
 }
 
 /// Accepts a version that it cannot parse, because a compatible server may have its own scheme.

@@ -76,7 +76,7 @@ impl Migration {
             (Phase::Following, Some(position)) => position,
             _ => return Err(not_following().into()),
         };
-        let (member, head) = source::current_member(&self.source).await?;
+        let (member, head) = source::current_leader(&self.source).await?;
         position.check_precedes(head)?;
         if let Some(id) = fence::disarm_released(&member, &standby).await?.first() {
             return Err(refused(fence::describe_alarm(*id)).into());

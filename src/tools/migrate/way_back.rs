@@ -14,10 +14,12 @@ use tokio::time::{Instant, sleep};
 use crate::forward::check_members;
 use crate::state::{SwitchState, refused};
 use crate::{Migration, describe, emergency, fence, leases, position, source, source_changed};
-use kvorum_transfer::load::{Import, LoadError};
+use kvorum_transfer::load::{Import, LoadError, has_guards};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Long enough for a spare or restarted follower to take over.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(15);
 const START_THE_FOLLOWER: &str = "check that `kvorumctl migrate follow` is running";
 
 #[derive(Clone, Copy)]
@@ -76,7 +78,7 @@ impl Migration {
                 "the target has compacted the revisions that the source lacks, so there is no way back",
             ));
         }
-        let (member, head) = source::current_member(&self.source).await?;
+        let (member, head) = source::current_leader(&self.source).await?;
         position(standby).map_or(Ok(()), |position| position.check_precedes(head)).map_err(source_changed)?;
         if head.revision != standby.revision {
             return Err(refused(format!(
@@ -112,15 +114,25 @@ impl Migration {
             let drain = Drain { timeout_millis, discard_auth_changes: options.discards_auth_changes };
             standby = import.change_mode(standby.epoch(), Action::Drain(drain)).await?;
         }
-        let deadline = Instant::now() + options.wait;
+        let started = Instant::now();
+        let (mut claim, mut renewed) = (standby.claim(), started);
         while matches!(standby.mode(), Mode::Draining | Mode::Holding) {
             sleep(POLL_INTERVAL).await;
-            standby = if standby.mode() == Mode::Draining && Instant::now() >= deadline {
-                let cause =
-                    format!("the source did not catch up within {:?}; {START_THE_FOLLOWER}", options.wait);
-                import.change_mode(standby.epoch(), Action::Abort(cause)).await?
+            if std::mem::replace(&mut claim, standby.claim()) != claim || !has_guards(&standby) {
+                renewed = Instant::now();
+            }
+            let problem = if renewed.elapsed() >= FOLLOWER_TIMEOUT {
+                Some(format!("no follower has reached both clusters for {FOLLOWER_TIMEOUT:?}"))
             } else {
-                import.state().await?
+                (started.elapsed() >= options.wait)
+                    .then(|| format!("the source did not catch up within {:?}", options.wait))
+            };
+            standby = match problem.filter(|_| standby.mode() == Mode::Draining) {
+                Some(problem) => {
+                    let abort = Action::Abort(format!("{problem}; {START_THE_FOLLOWER}"));
+                    import.change_mode(standby.epoch(), abort).await?
+                }
+                None => import.state().await?,
             };
         }
         match standby.mode() {
@@ -137,7 +149,10 @@ impl Migration {
     /// it also overrules an emergency return.
     pub async fn finish(&self, reclaims: bool) -> Result<MigrationStatus, TransferError> {
         let (import, standby) = self.open().await?;
-        let mut standby = end_way_back(&import, standby, "").await?;
+        // Members keep reading the source if the way back ends with a message.
+        let is_marked = standby.mode() != Mode::Locked || self.mark_fence(&import, &standby).await.is_ok();
+        let message = if is_marked { "" } else { "the migration was finished without the source" };
+        let mut standby = end_way_back(&import, standby, message).await?;
         if reclaims && standby.phase() == Phase::Promoted {
             standby = self.reclaim(&import, standby).await?;
         }
@@ -163,6 +178,12 @@ impl Migration {
             switch.lost_revisions = Some(revision - standby.revision);
         }
         Ok(status)
+    }
+
+    async fn mark_fence(&self, import: &Import, standby: &StandbyStatus) -> Result<bool, TransferError> {
+        let (member, head) = source::current_member(&self.source).await?;
+        position(standby).map_or(Ok(()), |position| position.check_precedes(head)).map_err(source_changed)?;
+        emergency::rule_out(&member, import, standby).await
     }
 
     async fn reclaim(&self, import: &Import, standby: StandbyStatus) -> Result<StandbyStatus, TransferError> {

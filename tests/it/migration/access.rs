@@ -1,6 +1,6 @@
 //! A target whose source admits only clients with a certificate, as kubeadm's etcd does.
 
-use kvorum::client::{Client, Identity, Tls};
+use kvorum::client::{Client, Identity, Tls, User};
 use kvorum::reason::ReasonCode;
 use kvorum_core::transfer::FailureReason::ConfirmationRequired;
 
@@ -55,5 +55,23 @@ fn a_client_without_a_certificate_gets_in_only_if_that_is_accepted() {
 
         step(&migrate, "forward --accept=OpenAccess").await;
         put(target.client(), "key", "accepted").await;
+    });
+}
+
+#[test]
+fn a_client_with_a_certificate_and_a_password_logs_in_once_auth_is_enabled() {
+    test(async |bench| {
+        let (authority, mut etcd) = (Authority::new(bench.folder(), "ca"), etcd(bench, "etcd"));
+        let (url, client) = (add_tls_listener(&mut etcd, &authority), authority.issue("no-user", &[]));
+        start(&mut etcd).await;
+        let identity = Some(Identity { certificate: client.certificate, key: client.key });
+        let tls = Tls { ca: Some(authority.file.clone()), identity, ..Tls::default() };
+        let root = User { name: "root".into(), password: "secret".into() };
+        let client = Client::connect_with(tls, Default::default(), [url], TIMEOUTS).unwrap().as_user(root);
+        put(&client, "key", "").await;
+        for command in ["user add root:secret", "user grant-role root root", "auth enable"] {
+            etcdctl(&etcd, command).await.unwrap();
+        }
+        assert_eq!(put(&client, "key", "").await, 3);
     });
 }

@@ -74,6 +74,12 @@ fn a_client_that_has_not_moved_refuses_the_switch() {
             etcd.client().call(&pb::LeaseRevokeRequest { id }).await.unwrap();
         }
 
+        // The holder of this lock is disconnected, and then moves.
+        etcd.client().call(&pb::LeaseGrantRequest { id: 0x2a, ttl: 3600 }).await.unwrap();
+        target.client().put(&pb::PutRequest { lease: 0x2a, ..put_request("lock/2a", "") }).await.unwrap();
+        migrate.spawn(PROMOTE).assert_fails(ConfirmationRequired, "the holder of a lock").await;
+        target.client().keep_alive_once(LeaseId(0x2a)).await.unwrap();
+
         let request = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
         let mut watches = [
             etcd.client().watch(request.clone()).await.unwrap(),

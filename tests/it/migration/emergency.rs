@@ -1,7 +1,7 @@
 //! The way back while Kvorum is down.
 
 use kvorum::proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
-use kvorum_core::transfer::FailureReason::{ConfirmationRequired, SwitchRefused};
+use kvorum_core::transfer::FailureReason::{ConfirmationRequired, SourceUnavailable, SwitchRefused};
 use kvorum_core::transfer::switch::SwitchMode;
 
 use super::fixture::*;
@@ -55,6 +55,42 @@ fn a_target_that_returns_after_an_emergency_refuses_clients_and_disarms_its_fenc
         assert!(step(&migrate, "finish --reclaim").await.source_locked);
         assert_locked(&etcd).await;
         assert_eq!(target.client().value("lost".into()).await.unwrap().unwrap(), "value");
+    });
+}
+
+#[test]
+fn an_emergency_return_after_the_finish_needs_a_deleted_target() {
+    test(async |bench| {
+        for way_back in [&[][..], &[MIRROR]] {
+            let etcd = started_etcd(bench).await;
+            let (mut target, migrate, _follower) = follow(bench, &etcd).await;
+            steps(&migrate, &[&["forward", PROMOTE], way_back, &["finish"]].concat()).await;
+            target.kill();
+            migrate
+                .spawn("emergency-return --target-stopped")
+                .assert_fails(ConfirmationRequired, "--target-deleted")
+                .await;
+            assert_locked(&etcd).await;
+            migrate.spawn("emergency-return --target-deleted").succeed().await;
+            put(etcd.client(), "key", "").await;
+        }
+    });
+}
+
+#[test]
+fn a_target_that_was_finished_without_its_source_still_notices_an_emergency_return() {
+    test(async |bench| {
+        let mut etcd = started_etcd(bench).await;
+        let (mut target, migrate, follower) = follow(bench, &etcd).await;
+        steps(&migrate, &["forward", PROMOTE]).await;
+        drop(follower);
+        etcd.kill();
+        migrate.spawn("finish").assert_fails(SourceUnavailable, "the migration is finished").await;
+        target.kill();
+        start(&mut etcd).await;
+        migrate.spawn("emergency-return --target-stopped").succeed().await;
+        target.start();
+        wait_for_write(&target, "an emergency return").await;
     });
 }
 

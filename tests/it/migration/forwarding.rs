@@ -117,3 +117,23 @@ fn a_local_watch_ends_if_the_follower_stops_after_the_return() {
         assert_eq!(next_event(&mut relayed).await, (0, "key".into()));
     });
 }
+
+#[test]
+fn clients_learn_that_the_source_was_rolled_back() {
+    test(async |bench| {
+        let mut etcd = started_etcd(bench).await;
+        let (target, migrate, _follower) = follow(bench, &etcd).await;
+        step(&migrate, "forward").await;
+        etcd.kill();
+        std::fs::remove_dir_all(&etcd.data_dir).unwrap();
+        start(&mut etcd).await;
+        // A held request would outlast this timeout.
+        let client =
+            target.client().clone().patient(false).with_call_timeout(std::time::Duration::from_secs(3));
+        until("the cause", PATIENCE, async || {
+            let found = format!("{:?}", client.value("first".into()).await);
+            holds(found.contains("revision went back"), found)
+        })
+        .await;
+    });
+}

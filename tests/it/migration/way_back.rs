@@ -1,13 +1,16 @@
 //! What can happen to the source while Kvorum keeps a way back to it.
 
+use kvorum::client::Client;
 use kvorum::proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use kvorum_core::transfer::FailureReason::{SwitchAborted, SwitchRefused};
 use kvorum_core::transfer::switch::SwitchMode;
+use kvorum_core::types::LeaseId;
 use rustix::process::Signal;
 
 use super::fixture::*;
 use super::switch::{MIRROR, PROMOTE, assert_locked, follow, forwarder, started_etcd, step, steps};
-use crate::common::member::{Member, PATIENCE};
+use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::{Member, PATIENCE, TIMEOUTS};
 use crate::common::wait::{holds, until};
 
 async fn set_no_space(member: &Member, action: AlarmAction) {
@@ -191,5 +194,55 @@ fn a_direct_delete_of_a_leased_key_counts_as_a_direct_write() {
                 status.switch.iter().any(|switch| switch.last_direct_revision == Some(revision))
             })
             .await;
+    });
+}
+
+#[test]
+fn a_return_without_a_follower_is_aborted() {
+    test(async |bench| {
+        let etcd = started_etcd(bench).await;
+        let (_target, migrate, follower) = follow(bench, &etcd).await;
+        steps(&migrate, &["forward", PROMOTE, MIRROR]).await;
+        drop(follower);
+        migrate.spawn("return").assert_fails(SwitchAborted, "no follower").await;
+        assert_eq!(migrate.status().await.switch.unwrap().mode, SwitchMode::Mirroring);
+    });
+}
+
+#[test]
+fn many_leases_are_renewed_in_one_call() {
+    test(async |bench| {
+        let (etcd, kvorum) = (started_etcd(bench).await, Cluster::form(bench, Plan::steady()).await);
+        let urls: Vec<_> = kvorum.members.iter().map(|member| member.client_url.as_str()).collect();
+        for client in [etcd.client(), &Client::connect(urls, TIMEOUTS).unwrap()] {
+            let expected: Vec<_> =
+                (1..=5000).map(|id| (id, if id % 250 == 0 { 600 + id } else { 0 })).collect();
+            for &(id, ttl) in expected.iter().filter(|(_, ttl)| *ttl > 0) {
+                client.call(&pb::LeaseGrantRequest { id, ttl }).await.unwrap();
+            }
+            let ids: Vec<_> = expected.iter().map(|(id, _)| LeaseId(*id)).collect();
+            let (leases, error) = client.keep_alive_each(&ids).await;
+            assert!(error.is_none(), "{error:?}");
+            assert_eq!(leases.iter().map(|lease| (lease.id, lease.ttl)).collect::<Vec<_>>(), expected);
+        }
+    });
+}
+
+#[test]
+fn the_status_names_a_fence_that_the_target_does_not_know() {
+    test(async |bench| {
+        let etcd = started_etcd(bench).await;
+        let (_other, unaware, _follower) = follow(bench, &etcd).await;
+        let (_target, migrate, _follower) = follow(bench, &etcd).await;
+        assert_eq!(unaware.status().await.error, None);
+        let fence = step(&migrate, PROMOTE).await.fence.unwrap();
+        assert!(
+            unaware
+                .status()
+                .await
+                .error
+                .unwrap()
+                .contains(&format!("fence {fence}, which the target does not know"))
+        );
     });
 }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// `make test` runs the first number of seeds, and goes on up to the second until each expected event has happened.
 const SEEDS: [u64; 2] = [18, 200];
-const EXPECTED: [&str; 9] = [
+const EXPECTED: [&str; 10] = [
     "promote succeeded",
     "return succeeded",
     "guide succeeded",
@@ -30,6 +30,7 @@ const EXPECTED: [&str; 9] = [
     "deferred compaction",
     "another history",
     "abandoned",
+    "emergency refused",
 ];
 const TRACE_LINES: usize = 120;
 

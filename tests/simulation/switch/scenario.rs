@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_core::transfer::migration::MigrationStatus;
 use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_migrate::{
-    Console, FollowOptions, Migration, Question, ReturnOptions, SwitchOptions, emergency_return,
+    Assurance, Console, FollowOptions, Migration, Question, ReturnOptions, SwitchOptions, emergency_return,
 };
 use kvorum_state::apply::Command;
 use kvorum_state::auth::AuthCommand;
@@ -164,7 +164,7 @@ impl Run {
             Verb::Mirror => migration.start_mirror(true, 20 * SECOND).await,
             Verb::Return => migration.return_to_source(back).await,
             Verb::Finish => migration.finish(false).await,
-            Verb::Emergency => emergency_return(&migration.source, None, true).await,
+            Verb::Emergency => emergency_return(&migration.source, None, Assurance::TargetStopped).await,
         }
     }
 
@@ -199,6 +199,9 @@ impl Run {
         match (verb, &result) {
             (Verb::Promote, Ok(())) => drop(world.events.insert("promote succeeded")),
             (Verb::Return, Ok(())) => drop(world.events.insert("return succeeded")),
+            (Verb::Emergency, Err(error)) if error.message.contains("--target-deleted") => {
+                world.events.insert("emergency refused");
+            }
             (Verb::Guide, Ok(())) => drop(world.events.insert("guide succeeded")),
             (Verb::Promote, Err(error)) if error.message.contains("accept=Direct") => {
                 world.events.extend(error.message.contains("DirectLeases").then_some("refused a lease"));
@@ -378,7 +381,8 @@ impl Run {
         sleep(20 * SECOND).await;
     }
 
-    /// This loses writes on purpose. Only the end counts: the source serves, and the target refuses.
+    /// This loses writes on purpose. Only the end counts: the source serves and the target refuses, unless the command
+    /// has refused because the migration was finished first.
     async fn return_in_an_emergency(&self) {
         let world = &self.world;
         self.start_followers(false).await;
@@ -389,6 +393,11 @@ impl Run {
         }
         world.lock().check(is_switched, "liveness", |_| "an undisturbed switch fails".into());
         pause(world, 1000..5000).await;
+        if chance(world, 0.4) {
+            let run = self.clone();
+            tokio::task::spawn_local(async move { run.command(1, Verb::Finish).await });
+            pause(world, 0..400).await;
+        }
         // The target is stopped, or only cut off from its clients.
         let is_stopped = chance(world, 0.6);
         {
@@ -397,7 +406,9 @@ impl Run {
             world.target.boot += u64::from(is_stopped);
         }
         let user = async {
-            while !self.command(0, Verb::Emergency).await {}
+            while !self.command(0, Verb::Emergency).await
+                && !world.lock().events.contains("emergency refused")
+            {}
             world.lock().moved.clear();
             pause(world, 0..8000).await;
             world.lock().target.is_down = false;
@@ -408,9 +419,11 @@ impl Run {
         let mut world = world.lock();
         let import = world.import();
         world.events.extend(import.is_abandoned().then_some("abandoned"));
-        world.check(write.is_ok(), "emergency", |_| format!("a write at the source gets {write:?}"));
-        world.check(import.is_abandoned() || import.phase != Phase::Promoted, "emergency", |_| {
-            "the target still serves".into()
+        let target_serves = !import.is_abandoned() && import.phase == Phase::Promoted;
+        let is_refused = world.events.contains("emergency refused");
+        world.check(write.is_ok() || is_refused && target_serves, "emergency", |_| {
+            format!("a write at the source gets {write:?}")
         });
+        world.check(write.is_err() || !target_serves, "emergency", |_| "both clusters serve".into());
     }
 }

@@ -123,13 +123,21 @@ func (c *cluster) enableAuth() {
 	must(c.admin.AuthEnable(ctx))
 }
 
+func (c *cluster) revision() int64 {
+	return must(c.admin.Get(context.Background(), "/")).Header.Revision
+}
+
 func (c *cluster) grantLeases(count int) {
+	inParallel(count, func(int) { must(c.admin.Grant(context.Background(), 3600)) })
+}
+
+func inParallel(count int, work func(int)) {
 	const workers = 50
 	var group sync.WaitGroup
 	for first := range workers {
 		group.Go(func() {
 			for i := first; i < count; i += workers {
-				must(c.admin.Grant(context.Background(), 3600))
+				work(i)
 			}
 		})
 	}

@@ -37,6 +37,7 @@ var (
 	apiServerPath = flag.String("kube-apiserver", "", "also run this kube-apiserver")
 	victim        = flag.String("kill", "", "kill this at each step: "+strings.Join(victims[1:], ", "))
 	idleLeases    = flag.Int("leases", 0, "also keep this many leases with a long TTL")
+	backlog       = flag.Int("backlog", 0, "at the end, measure how fast the way back carries this many revisions")
 	directory     = flag.String("dir", "", "empty directory for data and logs (default: a new one, kept after a failure)")
 )
 
@@ -106,11 +107,38 @@ func run() {
 
 	t.load = nil
 	t.step("Switching", "switch", "--yes", "--clients-cut-off", "--quiet-period=2s", timeout)
+	if *backlog > 0 {
+		t.measureWayBack(*backlog)
+	}
 	t.step("Finished", "finish")
 	t.source.requireLocked()
 	if err := t.follower.wait(); err != nil {
 		fail("the follower did not succeed after the finish: %v", err)
 	}
+}
+
+// measureWayBack writes to the target while the follower is down, and times the source from its first new revision.
+func (t *trial) measureWayBack(count int) {
+	t.follower.kill()
+	first := t.source.revision()
+	inParallel(count, func(i int) {
+		must(t.target.admin.Put(context.Background(), fmt.Sprint("/backlog/", i%1000), strings.Repeat("x", 256)))
+	})
+	last := t.target.revision()
+	t.follower.start()
+	deadline := time.Now().Add(2 * patience)
+	reach := func(revision int64) (int64, time.Time) {
+		for ; time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+			if found := t.source.revision(); found >= revision {
+				return found, time.Now()
+			}
+		}
+		fail("the source has not reached revision %d", revision)
+		return 0, deadline
+	}
+	from, started := reach(first + 1)
+	to, ended := reach(last)
+	log.Printf("the way back carried %.0f revisions a second", float64(to-from)/ended.Sub(started).Seconds())
 }
 
 func (t *trial) moveClients(to *cluster) {

@@ -91,10 +91,16 @@ fn switch_commands() -> [Command; 7] {
         steps::emergency_return,
     )
     .details("It needs only the source. Without --target-stopped, it only states the possible loss.")
-    .flags([switch(
-        "target-stopped",
-        "Confirm that the target is stopped or cut off, and that all clients will restart",
-    )]);
+    .flags([
+        switch(
+            "target-stopped",
+            "Confirm that the target is stopped or cut off, and that all clients will restart",
+        ),
+        switch(
+            "target-deleted",
+            "Confirm also that the target will never serve again, which is needed after finish",
+        ),
+    ]);
     let finish = online("finish", "Ends the way back and leaves the source locked", steps::finish)
         .details("After a failover, it locks the old primary and reports the lost revisions.")
         .flags([switch("reclaim", "Undo an emergency return, and lose the source's writes since then")]);

@@ -61,7 +61,12 @@ pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure
     let (clients, flags) = (read_source(&mut session), &session.flags);
     let work = async {
         let (source, target) = clients?;
-        migrate::emergency_return(&source, target.as_ref(), flags.bool("target-stopped")).await
+        let assurance = match (flags.bool("target-deleted"), flags.bool("target-stopped")) {
+            (true, _) => migrate::Assurance::TargetDeleted,
+            (false, true) => migrate::Assurance::TargetStopped,
+            (false, false) => migrate::Assurance::None,
+        };
+        migrate::emergency_return(&source, target.as_ref(), assurance).await
     };
     let status = perform(&session, work).await?;
     if flags.text("write-out") == "json" {

@@ -198,6 +198,10 @@ impl Migration {
                 if has_streams { having(Holder::Unknown) } else { Vec::new() },
                 "a client has a keep-alive stream at the source",
             ),
+            (
+                having(Holder::SilentLock),
+                "the holder of a lock has not renewed its lease through the target yet",
+            ),
         ];
         if let Some((ids, cause)) = suspects.iter().find(|(ids, _)| !ids.is_empty()) {
             report.findings.push(Hazard::DirectLeases.finding(format!(
@@ -207,7 +211,7 @@ impl Migration {
             )));
         } else if !having(Holder::Unknown).is_empty() {
             report.unseen.push(
-                "clients that renew a lease with a long TTL without an open keep-alive stream".to_owned(),
+                "clients that renew a lease with a long TTL without an open keep-alive stream, unless it holds a lock".to_owned(),
             );
         }
         Ok((report, Some(ids)))
@@ -220,19 +224,20 @@ impl Migration {
         ids: &BTreeSet<i64>,
         trusts_grants: bool,
     ) -> Result<Option<BTreeMap<i64, Holder>>, TransferError> {
-        let started = Instant::now();
+        let (member, started) = (&member.clone().with_message_limits(usize::MAX, usize::MAX), Instant::now());
         let now = || started.elapsed().as_millis() as i64;
         let (mut verdicts, mut baselines) = (BTreeMap::new(), BTreeMap::<i64, Sample>::new());
         let mut pending: Vec<_> = ids.iter().copied().collect();
         loop {
             let sample = |id| async move {
                 let sent = now();
-                let lease = member.call(&LeaseTimeToLiveRequest { id, keys: false }).await?;
+                let lease = member.call(&LeaseTimeToLiveRequest { id, keys: true }).await?;
                 let term = lease.header.map_or(0, |header| header.raft_term);
                 Ok((
                     id,
                     (lease.granted_ttl > 0)
                         .then(|| Sample::new(lease.granted_ttl, lease.ttl, term, sent, now())),
+                    holders::has_lock(id, &lease.keys),
                 ))
             };
             let samples = stream::iter(pending).map(sample).buffer_unordered(leases::IN_FLIGHT);
@@ -247,15 +252,15 @@ impl Migration {
                 let last = Forwarded { at: time - lease.age_millis as i64, is_renewed: lease.is_renewed };
                 forwarded.entry(lease.id).and_modify(|known| *known = last.max(*known)).or_insert(last);
             }
-            for (id, sample) in samples {
-                let holder = sample.map_or(Holder::Nobody, |last| {
+            for (id, sample, has_lock) in samples {
+                let holder = sample.map_or(Holder::Idle, |last| {
                     let first = *baselines
                         .entry(id)
                         .and_modify(|first| *first = first.baseline(last))
                         .or_insert(last);
                     holders::judge(first, last, forwarded.get(&id).copied(), trusts_grants, time)
                 });
-                verdicts.insert(id, holder);
+                verdicts.insert(id, if has_lock { holder.of_lock() } else { holder });
             }
             pending = verdicts
                 .iter()

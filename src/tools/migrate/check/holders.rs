@@ -6,6 +6,8 @@
 //!
 //! Times are milliseconds since the search began.
 
+use bytes::Bytes;
+
 /// Allows for the time between a renewal at the source and its record in a member.
 const SLACK: i64 = 500;
 /// The longest wait for a verdict.
@@ -45,12 +47,27 @@ pub(super) struct Forwarded {
 pub(super) enum Holder {
     Moved,
     /// Clients renew after a third of the TTL, and more than half has passed.
-    Nobody,
+    Idle,
     Direct,
     /// It will be renewed, end or turn out idle within the wait.
     Pending,
     /// Its TTL is too long to wait for.
     Unknown,
+    /// It has a lock's key, and no renewal was seen. Its holder may be disconnected, and come back to the source.
+    SilentLock,
+}
+
+impl Holder {
+    /// Returns the verdict for a lease that holds a lock.
+    pub(super) fn of_lock(self) -> Holder {
+        if matches!(self, Holder::Idle | Holder::Unknown) { Holder::SilentLock } else { self }
+    }
+}
+
+/// The key of a lock or an election ends with the ID of its lease.
+pub(super) fn has_lock(id: i64, keys: &[Bytes]) -> bool {
+    let suffix = format!("/{id:x}");
+    keys.iter().any(|key| key.ends_with(suffix.as_bytes()))
 }
 
 /// Without `trusts_grants`, a lease that was granted through the target may still be renewed at the source.
@@ -68,7 +85,7 @@ pub(super) fn judge(
         None if first.term == last.term && last.earliest > first.latest => Holder::Direct,
         // Its holder may only be stalled.
         _ if last.ttl <= WAIT => Holder::Pending,
-        _ if now >= idle_at => Holder::Nobody,
+        _ if now >= idle_at => Holder::Idle,
         _ if idle_at <= WAIT => Holder::Pending,
         _ => Holder::Unknown,
     }
@@ -99,11 +116,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_lock_must_be_seen_to_have_moved() {
+        assert_eq!(["/locks/job/2a", "/events/12a"].map(|key| has_lock(0x2a, &[key.into()])), [true, false]);
+        assert_eq!([Unknown, Idle, Moved].map(Holder::of_lock), [SilentLock, SilentLock, Moved]);
+    }
+
+    #[test]
     fn a_long_lease_is_not_waited_for() {
         let judge_alone = |sample| judge(sample, sample, None, true, 0);
         assert_eq!(
             [at(0, 3600, 3500), at(0, 3600, 1700), at(0, 20, 19)].map(judge_alone),
-            [Unknown, Nobody, Pending]
+            [Unknown, Idle, Pending]
         );
     }
 }

@@ -44,7 +44,7 @@ impl Migration {
             }
             result => result?,
         };
-        let (member, head) = source::current_member(&self.source).await?;
+        let (member, head) = source::current_leader(&self.source).await?;
         plan_start(&standby, head, Intent::Resume).map_err(to_error)?;
         let survey = self.survey(&member, &standby, true).await?;
         let mut report = Report { findings: survey.findings(), unseen: survey.unseen() };

@@ -93,7 +93,7 @@ impl Mirror<'_> {
     }
 
     /// Makes the source refuse every late request, and gives it the target's compaction.
-    async fn end_doubt(&mut self, standby: &StandbyStatus, revision: i64) -> Result<(), Break> {
+    pub(super) async fn end_doubt(&mut self, standby: &StandbyStatus, revision: i64) -> Result<(), Break> {
         let deferred = standby.switch().map_or(0, |switch| switch.deferred_compaction);
         let oldest = standby.compact_revision.max(deferred).max(self.doubt.compaction(revision).unwrap_or(0));
         self.compact(oldest, revision).await
@@ -141,16 +141,22 @@ impl Mirror<'_> {
 
     /// Revokes the leases that have no keys, which adds no revision.
     pub(super) async fn revoke_empty(&self, ids: Vec<i64>) -> Result<(), Break> {
-        for id in ids {
-            let lease =
-                self.member.call(&pb::LeaseTimeToLiveRequest { id, keys: true }).await.map_err(at_source)?;
-            if lease.granted_ttl > 0 && lease.keys.is_empty() {
-                match self.member.call(&pb::LeaseRevokeRequest { id }).await {
-                    Err(error) if error.text() != Some(LEASE_NOT_FOUND) => return Err(at_source(error)),
-                    _ => {}
-                }
+        let member = &self.member;
+        let revoke = |id| async move {
+            let lease = member.call(&pb::LeaseTimeToLiveRequest { id, keys: true }).await?;
+            if lease.granted_ttl <= 0 || !lease.keys.is_empty() {
+                return Ok(());
             }
-        }
-        Ok(())
+            match member.call(&pb::LeaseRevokeRequest { id }).await {
+                Err(error) if error.text() != Some(LEASE_NOT_FOUND) => Err(error),
+                _ => Ok(()),
+            }
+        };
+        stream::iter(ids)
+            .map(revoke)
+            .buffer_unordered(leases::IN_FLIGHT)
+            .try_collect()
+            .await
+            .map_err(at_source)
     }
 }

@@ -37,7 +37,7 @@ use crate::{Migration, describe, emergency, fence, leases, position};
 /// How soon the follower notices a command.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Writes are held once the source lacks at most this many revisions.
+/// Writes are held once the source lacks at most this many revisions, and comes no closer.
 const HOLD_LAG_MAX: i64 = 32;
 
 enum Break {
@@ -137,7 +137,7 @@ impl Mirror<'_> {
             sleep(POLL_INTERVAL).await;
             return Ok(true);
         }
-        let (member, _) = source::current_member(&self.migration.source).await?;
+        let (member, _) = source::current_leader(&self.migration.source).await?;
         self.member = member.with_message_limits(usize::MAX, usize::MAX);
         if emergency::give_way(&self.member, &self.import, &standby).await? {
             return Ok(true);
@@ -225,7 +225,7 @@ impl Mirror<'_> {
         let (mut queue, mut next_check) = (VecDeque::new(), Instant::now());
         // The epoch of a return for which the source was compared, and its leases.
         let mut verified: Option<(u64, Prepared)> = None;
-        let promoted_at = standby.revision;
+        let (promoted_at, mut last_lag) = (standby.revision, i64::MAX);
         loop {
             let lag = standby.current_revision() - revision;
             if queue.is_empty() && (lag > 0 || standby.mode() == Mode::Mirroring) {
@@ -238,12 +238,14 @@ impl Mirror<'_> {
             }
             self.publish(&standby, revision);
             let (lag, epoch) = (standby.current_revision() - revision, standby.epoch());
+            let is_closing_in = lag < std::mem::replace(&mut last_lag, lag);
             match standby.mode() {
                 Mode::Draining if verified.as_ref().is_none_or(|(at, _)| *at != epoch) => {
                     verified = Some((epoch, self.prepare_return(&standby, revision).await?));
+                    last_lag = i64::MAX;
                     continue;
                 }
-                Mode::Draining if lag <= HOLD_LAG_MAX => {
+                Mode::Draining if lag <= HOLD_LAG_MAX && !is_closing_in => {
                     standby = self.import.change_mode(epoch, Action::Hold(Empty {})).await?;
                     continue;
                 }
@@ -268,8 +270,9 @@ impl Mirror<'_> {
     }
 
     /// Does the part of a return whose cost depends on the size of the data, while clients still write.
-    async fn prepare_return(&self, standby: &StandbyStatus, revision: i64) -> Result<Prepared, Break> {
+    async fn prepare_return(&mut self, standby: &StandbyStatus, revision: i64) -> Result<Prepared, Break> {
         self.compare(revision).await?;
+        self.end_doubt(standby, revision).await?;
         let mut prepared = Prepared::default();
         // Older members do not repeat renewals at the source.
         if has_guards(standby)
@@ -352,7 +355,8 @@ async fn next_changes(feed: &mut Feed) -> Result<Vec<Change>, Break> {
 
 fn foreign_write(revision: i64) -> Break {
     Break::Diverged(format!(
-        "another client has written to the source, or a lease expired there, by revision {revision}"
+        "another client has written to the source, a lease expired there, or the target's data was rolled back, by \
+         revision {revision}"
     ))
 }
 

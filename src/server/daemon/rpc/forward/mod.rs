@@ -245,7 +245,9 @@ impl Forwarder {
         match client {
             Ok(client) if effect == Effect::Write => self.write(route, forward(client)).await,
             Ok(client) => self.read(route, forward(client)).await,
-            Err(cause) if cause.code() == Code::Unauthenticated => Attempt::Done(Err(cause)),
+            Err(cause) if cause.code() == Code::Unauthenticated || self.source.is_unusable() => {
+                Attempt::Done(Err(cause))
+            }
             Err(cause) => Attempt::Retry(cause),
         }
     }

@@ -45,6 +45,8 @@ pub(super) struct Source {
     passed: Mutex<Option<Check>>,
     /// Why the last check failed.
     failure: Mutex<Option<String>>,
+    /// Since when every check has failed for a cause that waiting does not end.
+    unusable_since: Mutex<Option<Instant>>,
     /// The epoch in which the source has shown a CORRUPT alarm that is no fence of this cluster.
     corrupt_in: Mutex<Option<u64>>,
     /// Locked during a check, so that concurrent requests share it.
@@ -84,6 +86,7 @@ impl Source {
             cluster_id: AtomicU64::new(0),
             passed: Mutex::default(),
             failure: Mutex::default(),
+            unusable_since: Mutex::default(),
             corrupt_in: Mutex::default(),
             connection: tokio::sync::Mutex::default(),
         }
@@ -95,6 +98,11 @@ impl Source {
 
     pub(super) fn is_unchecked(&self) -> bool {
         self.passed.lock().is_none() && self.failure.lock().is_none()
+    }
+
+    /// Returns whether a request should fail at once. A client that timed out would never see the cause.
+    pub(super) fn is_unusable(&self) -> bool {
+        self.unusable_since.lock().is_some_and(|since| since.elapsed() > CHECK_AGE_MAX)
     }
 
     /// Returns the client, if the source would still allow the caller what this member's copy allows.
@@ -185,7 +193,7 @@ impl Source {
     /// Closes the connections.
     pub(super) async fn disconnect(&self) {
         *self.connection.lock().await = Connection::default();
-        (*self.passed.lock(), *self.failure.lock()) = (None, None);
+        (*self.passed.lock(), *self.failure.lock(), *self.unusable_since.lock()) = (None, None, None);
     }
 
     pub(super) fn check_cluster_id(&self, found: u64) -> Result<(), String> {
@@ -242,6 +250,8 @@ impl Source {
         };
         let is_lasting = result.as_ref().is_err_and(|failure| failure.is_lasting);
         connection.client.take_if(|_| is_lasting);
+        let since = *self.unusable_since.lock();
+        *self.unusable_since.lock() = is_lasting.then(|| since.unwrap_or_else(Instant::now));
         let result = result.map_err(|failure| failure.cause);
         if result.is_ok() || is_lasting {
             *self.passed.lock() = result.clone().ok();

@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::sync::Weak;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
 use kvorum_client::Client;
 use kvorum_core::membership::AlarmKind;
 use kvorum_core::types::LeaseId;
@@ -24,7 +23,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Well below etcd's shortest TTL.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(250);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
-const CONCURRENT_RENEWALS: usize = 64;
 /// Beyond this part of the quota, history is not kept for the way back.
 const RETENTION_PERCENT: u64 = 80;
 
@@ -168,13 +166,9 @@ async fn renew_due(client: &Client, due: &mut HashMap<i64, Instant>) {
     let Ok(list) = client.call(&pb::LeaseLeasesRequest {}).await else { return };
     let now = Instant::now();
     *due = list.leases.iter().map(|lease| (lease.id, due.get(&lease.id).copied().unwrap_or(now))).collect();
-    let ids: Vec<i64> = due.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
-    let mut renewals =
-        stream::iter(ids).map(|id| client.keep_alive_once(LeaseId(id))).buffer_unordered(CONCURRENT_RENEWALS);
-    while let Some(result) = renewals.next().await {
-        if let Ok(renewed) = result {
-            due.insert(renewed.id, now + Duration::from_secs(renewed.ttl.max(0).unsigned_abs()) / 3);
-        }
+    let ids: Vec<_> = due.iter().filter(|(_, at)| **at <= now).map(|(id, _)| LeaseId(*id)).collect();
+    for renewed in client.keep_alive_each(&ids).await.0 {
+        due.insert(renewed.id, now + Duration::from_secs(renewed.ttl.max(0).unsigned_abs()) / 3);
     }
 }
 
