@@ -87,7 +87,8 @@ fn a_target_that_was_finished_without_its_source_still_notices_an_emergency_retu
         etcd.kill();
         migrate.spawn("finish").assert_fails(SourceUnavailable, "the migration is finished").await;
         target.kill();
-        start(&mut etcd).await;
+        etcd.start();
+        wait_for_write(&etcd, "corrupt cluster").await;
         migrate.spawn("emergency-return --target-stopped").succeed().await;
         target.start();
         wait_for_write(&target, "an emergency return").await;
