@@ -103,6 +103,9 @@ pub(crate) async fn write(world: Shared, client: usize) {
         let undone = world.lock().undone.last().and_then(|history| history.keys().next_back().copied());
         let op = if undone.is_none_or(|last| seen > last + 60) && chance(&world, 0.02) {
             Op::Run(Command::Compact { revision: Revision(seen), physical: false })
+        } else if undone.is_some_and(|last| last % 2 == 0) {
+            // The target cannot tell from a new key's version that it belongs to another history.
+            put(&world, format!("new-{client}-{seen}"))
         } else if chance(&world, 0.5) {
             put(&world, key)
         } else {
