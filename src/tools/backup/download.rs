@@ -142,7 +142,8 @@ fn decoder(mut input: impl BufRead + 'static) -> io::Result<Box<dyn Read>> {
 
 pub(crate) fn copy_failed(name: &str, error: &io::Error) -> TransferError {
     Reason::LocalIoError.error(format!(
-        "cannot write the uncompressed copy of {name}: {error}; it needs that much free space"
+        "cannot write the uncompressed copy of {name}: {error}; it needs as much free space as the cluster's data, \
+         by default in $TMPDIR, or else in --scratch-dir"
     ))
 }
 

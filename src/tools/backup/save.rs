@@ -121,6 +121,7 @@ impl Save<'_> {
         let catalog = Catalog::load(self.store).await?;
         let manifest = &catalog.backup(&self.name)?.manifest;
         self.verify(manifest).await?;
+        self.check_recipients(manifest)?;
         Ok(self.report(manifest, SaveResult { adopted: true, ..Default::default() }).await)
     }
 
@@ -166,16 +167,21 @@ impl Save<'_> {
                 Reason::BackupExists
                     .error(format!("backup {name} already exists in {}; choose another name", store.url))
             })?;
-        if self.store.keys.encryptor().is_some_and(|own| !own.recipients.names().eq(&manifest.recipients)) {
-            return Err(Reason::BackupExists.error(format!(
-                "backup {name} already exists in {}, but is not encrypted to these keys; choose another name",
-                store.url
-            )));
-        }
+        self.check_recipients(&manifest)?;
         if is_repeated {
             self.verify(&manifest).await?;
         }
         Ok(manifest)
+    }
+
+    fn check_recipients(&self, existing: &Manifest) -> Result<()> {
+        if self.store.keys.encryptor().is_none_or(|own| own.recipients.names().eq(&existing.recipients)) {
+            return Ok(());
+        }
+        Err(Reason::BackupExists.error(format!(
+            "backup {} already exists in {}, but is not encrypted to these keys; choose another name",
+            self.name, self.store.url
+        )))
     }
 
     /// Returns the manifest that the store has afterwards, which is another if a concurrent save came first.

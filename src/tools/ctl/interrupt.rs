@@ -1,5 +1,6 @@
 //! Catches SIGINT and SIGTERM, so that a command can clean up before it exits.
 
+use futures::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::fail::Failure;
@@ -7,6 +8,7 @@ use crate::fail::Failure;
 pub(super) struct Interrupt {
     interrupt: Signal,
     terminate: Signal,
+    hangup: Option<Signal>,
 }
 
 impl Interrupt {
@@ -15,13 +17,25 @@ impl Interrupt {
         Ok(Interrupt {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            hangup: None,
         })
+    }
+
+    /// Also catches the loss of the terminal, unless the process ignores that, as under `nohup`.
+    pub(super) fn with_hangup(self) -> Result<Interrupt, Failure> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let mask = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+        let hangup = mask.filter(|mask| mask & 1 == 0).map(|_| signal(SignalKind::hangup())).transpose()?;
+        Ok(Interrupt { hangup, ..self })
     }
 
     pub(super) async fn wait(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
+            Some(_) = OptionFuture::from(self.hangup.as_mut().map(Signal::recv)) => {}
         }
     }
 

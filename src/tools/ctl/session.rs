@@ -120,6 +120,15 @@ impl Session {
                 None if self.command == "watch" && (name == watch::KEY || name == watch::RANGE_END) => {
                     continue;
                 }
+                // Ignoring it would store plaintext.
+                None if name == "ETCDCTL_ENCRYPT_TO"
+                    && self.flags.has("encrypt-to")
+                    && !self.flags.changed("encrypt-to") =>
+                {
+                    return Err(Failure::bad_args(format!(
+                        "{name} has no effect; pass the key with --encrypt-to"
+                    )));
+                }
                 // These configure the backup commands, and stay exported in a shell that runs others.
                 None if name == "ETCDCTL_STORE" || name.starts_with("ETCDCTL_STORE_") => continue,
                 None if name == "ETCDCTL_IDENTITY_FILE" => continue,

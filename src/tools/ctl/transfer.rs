@@ -15,7 +15,7 @@ pub(super) async fn run<T: Serialize>(
     result_file: &str,
     work: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, Failure> {
-    let mut interrupt = Interrupt::catch()?;
+    let mut interrupt = Interrupt::catch()?.with_hangup()?;
     // An unwritable file fails before any work, and an earlier result cannot outlive a crash.
     write_result(result_file, b"")?;
     let result = tokio::select! {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kvorum_backup::past::{ClusterIdentity, Inventory, Outline};
 use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
@@ -21,6 +21,7 @@ use crate::store::{Item, Request};
 use crate::{Coverage, Keys, Kind, Received, Result, Revisions, Searched, State, Store, Version};
 
 const CONCURRENT_READS: usize = 8;
+const RECENT: SignedDuration = SignedDuration::from_mins(1);
 /// More would not fit in a message.
 const LISTED_MAX: usize = 3;
 
@@ -196,7 +197,10 @@ impl Past {
             self.note_use(branch, revision);
             return Ok(revision);
         }
-        Err(lineage.refuse(format!("no archive has the revision at time {time}")))
+        let is_recent = Timestamp::now().duration_since(time) < RECENT;
+        let advice =
+            if is_recent { " yet; if an archiver is running, repeat this after its next upload" } else { "" };
+        Err(lineage.refuse(format!("no archive has the revision at time {time}{advice}")))
     }
 
     /// Visits the changes that the cluster has. [`Self::search_store`] can fill the gaps.
@@ -271,7 +275,8 @@ impl Past {
         if revision > branch.proven {
             self.warn(format!(
                 "history {} in the store has this cluster's identity, but its last writes cannot be compared with the \
-                 cluster. If the cluster was recreated or rolled back since its last backup, the data is from before that",
+                 cluster. If the cluster was recreated or rolled back since its last backup, the data is from before that, \
+                 so check it with `diff`. Otherwise, ignore this",
                 branch.outline.id
             ));
         }

@@ -3,6 +3,7 @@
 //! A plan is not stored. Its ID has the destination's revision and a hash of the writes, so a later run computes the
 //! same plan from that revision, even after some of it has been applied.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -80,6 +81,8 @@ pub(crate) struct Inputs<'a> {
     pub current: &'a State,
     /// The destination is the source.
     pub is_in_place: bool,
+    /// The keys with a change between the end of the range and the plan.
+    pub changed_later: &'a BTreeSet<Bytes>,
     pub filter: Filter,
 }
 
@@ -99,7 +102,7 @@ impl Inputs<'_> {
             if !self.is_selected(desired, until, current) {
                 continue;
             }
-            if let Some(reason) = self.find_obstacle(desired, until, current) {
+            if let Some(reason) = self.find_obstacle(&key, desired, until, current) {
                 skipped.push(Skip { key, reason });
                 continue;
             }
@@ -126,6 +129,7 @@ impl Inputs<'_> {
 
     fn find_obstacle(
         &self,
+        key: &Bytes,
         desired: Option<&Version>,
         until: Option<Option<&Version>>,
         current: Option<&Version>,
@@ -138,8 +142,9 @@ impl Inputs<'_> {
         } else if is_protected(desired) {
             Some(SkipReason::HadLease)
         } else {
-            (self.is_in_place && until.is_some_and(|until| until != current))
-                .then_some(SkipReason::ChangedLater)
+            (self.is_in_place
+                && until.is_some_and(|until| until != current || self.changed_later.contains(key)))
+            .then_some(SkipReason::ChangedLater)
         }
     }
 
@@ -217,8 +222,18 @@ mod tests {
     use crate::state::tests::state;
 
     fn inputs<'a>(desired: &'a State, current: &'a State) -> Inputs<'a> {
+        static NONE: BTreeSet<Bytes> = BTreeSet::new();
         let (source_prefix, destination_prefix, filter) = Default::default();
-        Inputs { source_prefix, destination_prefix, desired, until: None, current, is_in_place: true, filter }
+        Inputs {
+            source_prefix,
+            destination_prefix,
+            desired,
+            until: None,
+            current,
+            is_in_place: true,
+            changed_later: &NONE,
+            filter,
+        }
     }
 
     fn describe(inputs: Inputs<'_>) -> String {

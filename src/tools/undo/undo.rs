@@ -1,6 +1,6 @@
 //! Reads what a plan needs, and finds the keys that have changed since it was made.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
@@ -67,13 +67,29 @@ impl Undo {
                 desired.revision
             )));
         }
+        let is_in_place = is_same_cluster && self.keys == self.destination;
+        if is_in_place && self.other_cluster.is_some() {
+            self.source.warn("--dest-endpoints has the source's cluster ID; unless it is a copy, the plan changes the source".into());
+        }
+        if !is_in_place && desired.versions().next().is_none() {
+            return Err(Reason::InvalidArgument.error(format!(
+                "\"{}\" has no keys at revision {}, so the move would only delete; check the prefix and the point",
+                self.keys.name.escape_ascii(),
+                desired.revision
+            )));
+        }
+        let changed_later = match until_revision.filter(|_| is_in_place) {
+            Some(until) => self.find_later_changes(Revisions::between(until, revision)).await?,
+            None => BTreeSet::new(),
+        };
         let inputs = Inputs {
             source_prefix: &self.keys.name,
             destination_prefix: &self.destination.name,
             desired: &desired,
             until: until.as_ref(),
             current: &current,
-            is_in_place: is_same_cluster && self.keys == self.destination,
+            is_in_place,
+            changed_later: &changed_later,
             filter: self.filter,
         };
         let (writes, skipped) = inputs.decide()?;
@@ -87,12 +103,34 @@ impl Undo {
     /// Reads the changes since the plan. A transaction's comparison alone would miss a key that was created and
     /// deleted again, such as one that an interrupted run restored and that a user has deleted since.
     pub async fn find_drift(&mut self, plan: &Plan) -> Result<Drift> {
-        let (keys, mut changes) = (self.destination.clone(), BTreeMap::<Bytes, Version>::new());
-        let past = self.target();
-        let revisions = Revisions::between(plan.id.revision, past.cluster.head().await?.revision);
+        let revisions = Revisions::between(plan.id.revision, self.target().cluster.head().await?.revision);
         if revisions.last < plan.id.revision {
             return Err(mismatch(plan.id));
         }
+        match self.read_changes(revisions).await? {
+            (changes, true) => Ok(Drift(changes)),
+            (_, false) => Err(expired(plan.id.revision)),
+        }
+    }
+
+    /// The states at both ends do not show a key that was created and deleted again in between.
+    async fn find_later_changes(&mut self, revisions: Revisions) -> Result<BTreeSet<Bytes>> {
+        if self.source.is_foreign().await? {
+            return Ok(BTreeSet::new());
+        }
+        let (changes, is_complete) = self.read_changes(revisions).await?;
+        if !is_complete {
+            self.source.warn(format!(
+                "some of {revisions} cannot be read, so the plan may create a key that was created and deleted again in them"
+            ));
+        }
+        Ok(changes.into_keys().collect())
+    }
+
+    /// Returns the last change to each key of the destination, and whether all revisions could be read.
+    async fn read_changes(&mut self, revisions: Revisions) -> Result<(BTreeMap<Bytes, Version>, bool)> {
+        let (keys, mut changes) = (self.destination.clone(), BTreeMap::<Bytes, Version>::new());
+        let past = self.target();
         let mut add = |version: Version| {
             if changes.get(&version.key).is_none_or(|known| known.revision <= version.revision) {
                 changes.insert(version.key.clone(), version);
@@ -103,7 +141,7 @@ impl Undo {
         if !past.is_foreign().await? {
             past.search_store(&keys, &mut coverage, &mut add).await?;
         }
-        if coverage.gaps().is_empty() { Ok(Drift(changes)) } else { Err(expired(plan.id.revision)) }
+        Ok((changes, coverage.gaps().is_empty()))
     }
 
     /// Returns the destination's cluster.
@@ -136,6 +174,6 @@ fn mismatch(id: PlanId) -> TransferError {
 fn expired(revision: i64) -> TransferError {
     Reason::ConfirmationRequired.error(format!(
         "the plan's revision {revision} has been compacted, so later changes cannot be detected; nothing was written. \
-         Make a new plan, which has only the writes that are still needed"
+         Make a new plan and review it: it also reverts what clients have written since, unless you add --only-deleted"
     ))
 }

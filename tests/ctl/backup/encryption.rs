@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use kvorum::proto::etcdserverpb as pb;
 use kvorum_core::transfer::FailureReason as Reason;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::LIMIT;
@@ -14,6 +15,7 @@ use super::fixture::{
 use super::keyring::{encrypt_to, generate, generate_with};
 use crate::common::bench::{Turn, our_story};
 use crate::common::member::{Member, PATIENCE};
+use crate::common::programs::program;
 use crate::common::tools::{etcd, server, tool};
 use crate::common::wait::{holds, until};
 
@@ -202,6 +204,63 @@ fn an_archive_resumes_across_a_rotation_and_the_new_key_suffices() {
     }
 }
 
+#[test]
+fn the_new_key_suffices_if_a_save_had_it_before_the_archiver() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        let (old, new) = (generate(bench, "old").await, generate(bench, "new").await);
+        let archiver = store.archive_with("100ms", &encrypt_to(&[&old]));
+        archiver.wait("a base", |status| !status.history.is_empty()).await;
+        archiver.reach(put(&source, "a", 8).await).await;
+        let schedule = store.ok("list").await["backups"][0]["schedule"].as_str().unwrap().to_owned();
+        store.ok(&format!("save --schedule={schedule}{}", encrypt_to(&[&new]))).await;
+        archiver.reach(put(&source, "a", 8).await).await;
+        archiver.stop().await;
+
+        let archiver = store.archive_with("100ms", &encrypt_to(&[&new]));
+        until("a third backup", PATIENCE, async || holds(store.names().await.len() == 3, "two")).await;
+        let latest = put(&source, "a", 8).await;
+        archiver.reach(latest).await;
+        assert_eq!(store.with_key("new").ok("verify").await["revision"], latest);
+    });
+}
+
+/// A drill that is not given time to clean up leaves decrypted data behind.
+#[test]
+fn a_hangup_interrupts_a_drill_unless_it_is_ignored() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
+        store.ok("save").await;
+        for (trap, code) in [("--default-signal=HUP", Some(5)), ("--ignore-signal=HUP", Some(0))] {
+            source.pause();
+            let result = bench.folder().join(format!("{code:?}.json"));
+            let mut drill = tokio::process::Command::new("env");
+            drill.arg(trap).arg(program("kvorumctl")).args(["backup", "drill", "--result-file"]).arg(&result);
+            let mut drill =
+                drill.args(&store.flags).envs(store.environment.clone()).kill_on_drop(true).spawn().unwrap();
+            until("the drill to start", PATIENCE, async || holds(result.exists(), "no result file")).await;
+            kill_process(Pid::from_raw(drill.id().unwrap() as i32).unwrap(), Signal::HUP).unwrap();
+            source.resume();
+            assert_eq!(drill.wait().await.unwrap().code(), code);
+        }
+    });
+}
+
+#[test]
+fn a_request_to_encrypt_is_never_ignored() {
+    our_story(Turn::Shared, LIMIT, async |bench| {
+        let (mut store, key) =
+            (Store::directory(bench).at(&source(bench).await), generate(bench, "key").await);
+        store.ok("save --name=plain").await;
+        store.fails(&format!("save --name=plain --adopt{}", encrypt_to(&[&key])), Reason::BackupExists).await;
+        store.environment.push(("ETCDCTL_ENCRYPT_TO".into(), key));
+        assert!(store.stderr("save").await.contains("ETCDCTL_ENCRYPT_TO has no effect"));
+        assert_eq!(store.names().await, ["plain"]);
+    });
+}
+
 /// The two clusters differ in one value, and in nothing that the store shows.
 #[test]
 fn a_recreated_etcd_is_detected_without_a_private_key() {
@@ -265,7 +324,11 @@ fn another_digest_key_deletes_nothing_and_the_latest_point_still_restores() {
             "{stderr}"
         );
         assert_eq!(store.names().await, ["second", "fourth", "homeless"]);
-        assert_eq!(store.with_key("key").ok("verify").await["revision"], revision);
+        let verified = store.with_key("key").ok("verify").await;
+        assert!(
+            verified["revision"] == revision && warnings(&verified).contains("another digest key"),
+            "{verified}"
+        );
     });
 }
 

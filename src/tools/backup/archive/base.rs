@@ -12,9 +12,10 @@ use tokio::time::{sleep, timeout};
 
 use super::auth::AuthWatch;
 use super::capture::ChainEnd;
+use super::segment::{self, Stored};
 use super::status::{Activity, ArchiveEvent};
 use super::{Archiver, RETRY_DELAY};
-use crate::catalog::{Backup, Catalog, Chain};
+use crate::catalog::{Backup, Catalog, Chain, Span};
 use crate::history::Histories;
 use crate::layout::{AuthVersion, ChainHeader};
 use crate::member::Member;
@@ -47,7 +48,7 @@ impl Backoff {
 /// A base of the chain's end. A better one is greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Base {
-    /// Each of the archiver's recipients can read it.
+    /// Each of the archiver's recipients can read it, and the segments after it.
     is_readable: bool,
     rules: AuthVersion,
 }
@@ -152,10 +153,29 @@ impl<'a> Bases<'a> {
         let open = end.and_then(|(history, span)| history.window(span));
         let has_base = open.is_some();
         monitor.set_window(open.or_else(|| newest_window(&catalog, stored)), has_base);
-        let bases = end.into_iter().flat_map(|(history, span)| history.bases(span));
-        Ok(bases
-            .map(|(base, _)| Base { is_readable: self.is_readable(base), rules: self.rules_of(base) })
-            .max())
+        let Some((history, span)) = end else { return Ok(None) };
+        let describe = |base| Base { is_readable: self.is_readable(base), rules: self.rules_of(base) };
+        let Some(backup) = history.bases(span).map(|(base, _)| base).max_by_key(|&base| describe(base))
+        else {
+            return Ok(None);
+        };
+        let best = describe(backup);
+        Ok(Some(Base { is_readable: best.is_readable && self.is_replayable(span, backup).await?, ..best }))
+    }
+
+    /// A backup can have the new recipients before the segments do, if its writer was changed before the archiver.
+    async fn is_replayable(&self, span: Span<'_>, base: &Backup) -> Result<bool> {
+        let store = &self.archiver.store;
+        let next = span.segments_between(base.manifest.min_revision, span.last).first().copied();
+        let Some((own, name)) = store.keys.encryptor().zip(next) else { return Ok(true) };
+        match segment::read_stored(store, &span.chain.id, name).await {
+            Ok(Stored::Encrypted(envelope)) => {
+                Ok(own.recipients.names().all(|name| envelope.is_encrypted_to(name)))
+            }
+            Ok(Stored::Plain(_)) => Ok(true),
+            Err(error) if error.reason.is_transient() => Err(error),
+            Err(_) => Ok(false),
+        }
     }
 
     fn is_readable(&self, Backup { manifest, .. }: &Backup) -> bool {

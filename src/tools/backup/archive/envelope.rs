@@ -9,6 +9,7 @@ use prost::Message;
 
 use super::segment::Segment;
 use crate::encryption::Encryptor;
+use crate::encryption::drills::key_id;
 use crate::history::samples::sample_segment;
 use crate::layout::{Sample, SegmentName};
 
@@ -34,6 +35,9 @@ pub(crate) struct Envelope {
     pub previous_digest: Vec<u8>,
     #[prost(message, repeated, tag = "14")]
     pub samples: Vec<Sample>,
+    /// The IDs of the public keys.
+    #[prost(string, repeated, tag = "15")]
+    recipients: Vec<String>,
 }
 
 impl Envelope {
@@ -50,7 +54,12 @@ impl Envelope {
             last_digest: digest_key.of_revision(&segment.last_digest),
             previous_digest: digest_key.of_revision(&segment.previous_digest),
             samples: sample_segment(segment, Some(digest_key)),
+            recipients: recipients.names().map(|name| key_id(name)).collect(),
         }
+    }
+
+    pub(super) fn is_encrypted_to(&self, recipient: &str) -> bool {
+        self.recipients.contains(&key_id(recipient))
     }
 
     /// Checks all that can be checked without a private key.

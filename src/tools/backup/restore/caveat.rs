@@ -15,11 +15,12 @@ pub(crate) enum Caveat {
     UnknownRules,
     Newer,
     Copy,
+    Unproven,
     Clock,
 }
 
 /// Each with its code, which restored clusters store, and its text.
-const ALL: [(Caveat, &str, &str); 6] = [
+const ALL: [(Caveat, &str, &str); 7] = [
     (
         Caveat::Open,
         "open",
@@ -49,6 +50,12 @@ const ALL: [(Caveat, &str, &str); 6] = [
         "copy",
         "the latest point is from a cluster that took its data from another and shares no backup schedule with it, so \
          it may be a copy; if so, select the original with --history. `kvorumctl backup list` shows both",
+    ),
+    (
+        Caveat::Unproven,
+        "unproven",
+        "the latest point was saved with another digest key than earlier backups, so it could not be compared with them; \
+         if the cluster was rolled back at that time, select the earlier history with --history",
     ),
     (
         Caveat::Clock,
@@ -91,7 +98,10 @@ pub(crate) fn find(
     };
     let newer = skips_newer(&histories, selection, plan).then_some(Caveat::Newer);
     let copy = may_be_copy(&histories, history, selection).then_some(Caveat::Copy);
-    [rules, newer, copy].into_iter().flatten().collect()
+    let is_latest =
+        matches!(selection, Selection { backup: None, history: None, target: Target::Latest, .. });
+    let is_unproven = is_latest && history.backups.iter().any(|backup| backup.manifest.digest_key_changed);
+    [rules, newer, copy, is_unproven.then_some(Caveat::Unproven)].into_iter().flatten().collect()
 }
 
 /// A schedule selects no manual backup, because one is often taken between a mistake and its restore.

@@ -118,6 +118,10 @@ fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
         assert!(events.next().await.unwrap().unwrap().created);
         assert_eq!(events.next().await.unwrap().unwrap().events[0].kv.as_ref().unwrap().version, 1);
 
+        // a/twice has been created and deleted again since that range.
+        let range = ctl.json(&format!("{line} --until-revision={} --dry-run", good + 1)).await;
+        assert!(columns(&range["skipped"], &["key", "reason"]).contains("a/twice:changedLater"), "{range}");
+
         ctl.undo(&format!("undo a/ --to-revision={planned}")).await;
         assert_eq!(contents(&member).await, before.replace("b=2", "b=3"));
         let confirm = ctl.plan(&line).await;
@@ -243,6 +247,7 @@ fn a_tenant_moves_to_another_prefix_or_cluster_but_ciphertext_keeps_its_key() {
         set(&member, "a/secret", "k8s:enc:aesgcm:v1:key:data").await;
         ctl.fails("undo a/ --dest-prefix=b/ --dry-run", "k8s:enc:").await;
         ctl.fails("undo a/ --dest-prefix=a/old/ --dry-run", "overlaps").await;
+        ctl.fails("undo typo/ --dest-prefix=a/ --dry-run", "has no keys").await;
         ctl.undo(&format!("undo a/ --to-revision={first} --dest-prefix=b/")).await;
         assert_eq!(contents(&member).await, "a/1=1 a/secret=k8s:enc:aesgcm:v1:key:data b/1=1");
 
