@@ -255,7 +255,7 @@ fn a_request_to_encrypt_is_never_ignored() {
             (Store::directory(bench).at(&source(bench).await), generate(bench, "key").await);
         store.ok("save --name=plain").await;
         store.fails(&format!("save --name=plain --adopt{}", encrypt_to(&[&key])), Reason::BackupExists).await;
-        store.environment.push(("ETCDCTL_ENCRYPT_TO".into(), key));
+        store.environment.push(("ETCDCTL_ENCRYPT_TO", key));
         assert!(store.stderr("save").await.contains("ETCDCTL_ENCRYPT_TO has no effect"));
         assert_eq!(store.names().await, ["plain"]);
     });
