@@ -11,10 +11,11 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use super::commit_notice::{Cadence, HOLD, needs_response};
 use super::lag::{Lag, LagPolicy};
+use super::window::Window;
 use crate::log::sync_gate::SyncGate;
 use crate::node::leader_commit::LeaderCommit;
 use crate::timing::Timing;
@@ -22,10 +23,6 @@ use crate::transport::dial::{Connection, Dialer};
 use crate::transport::message::{Link, NO_RESPONSE, Reply, Request};
 use crate::transport::peer::Peer;
 use crate::types::{LogId, TypeConfig};
-
-/// The maximum number of appends in flight, each of at most about 1 MiB. A deeper pipeline would only make batches
-/// smaller, because entries that have to wait are sent together.
-const WINDOW: usize = 4;
 
 pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -61,7 +58,7 @@ struct Session<'a, S> {
     has_all_requests: bool,
     /// No more responses will be returned.
     is_finished: bool,
-    in_flight: usize,
+    in_flight: Window,
     /// The last entry that this session has sent.
     last_entry: Option<LogId>,
     held: Option<HeldNotice>,
@@ -98,7 +95,7 @@ impl AppendLink {
             requests,
             has_all_requests: false,
             is_finished: false,
-            in_flight: 0,
+            in_flight: Window::default(),
             last_entry: None,
             held: None,
             hold_timer: HoldTimer { sleep: Box::pin(sleep(Duration::ZERO)), is_set: false },
@@ -146,7 +143,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         match response {
             Ok(Some(response)) => {
                 // A rejection ends the session, because the follower also rejects the appends behind it.
-                self.is_finished = response.is_err() && self.in_flight > 0;
+                self.is_finished = response.is_err() && !self.in_flight.is_empty();
                 self.connection = Some(connection).filter(|_| !self.is_finished);
                 Some(Ok(response))
             }
@@ -176,9 +173,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         let is_awaited = needs_response(&request, self.last_entry, connection.peer_levels.supported);
         self.last_entry = request.entries.last().map(|entry| entry.log_id).or(self.last_entry);
         Request::Append(request).put(if is_awaited { 0 } else { NO_RESPONSE }, &mut self.out);
-        connection.writer.send(&mut self.out).await?;
-        self.in_flight += usize::from(is_awaited);
-        Ok(())
+        if is_awaited {
+            self.in_flight.push(self.out.len(), Instant::now());
+        }
+        connection.writer.send(&mut self.out).await
     }
 
     async fn exchange(
@@ -186,29 +184,34 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
         connection: &mut Connection,
     ) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
         let (check_interval, mut waited) = (self.link.context.timing.link_timeout(), Duration::ZERO);
+        // Sending more does not postpone it.
+        let mut check_at = None;
         loop {
-            if self.has_all_requests && self.in_flight == 0 {
+            if self.has_all_requests && self.in_flight.is_empty() {
                 return Ok(None);
             }
-            let has_capacity = !self.has_all_requests && self.in_flight < WINDOW;
+            let now = Instant::now();
+            if !self.in_flight.is_empty() {
+                check_at.get_or_insert(now + check_interval);
+            }
+            let opens_at = self.in_flight.opens_at(now).filter(|_| !self.has_all_requests);
+            let has_capacity = opens_at == Some(now);
             tokio::select! {
-                frame = timeout(check_interval, connection.reader.next()) => match frame {
-                    Ok(frame) => {
-                        let reply = Reply::get(frame?)?;
-                        if waited.is_zero() && matches!(reply, Reply::Append(Ok(_))) {
-                            self.link.response_timeout = check_interval;
-                        }
-                        return self.on_response(reply);
+                frame = connection.reader.next() => {
+                    let reply = Reply::get(frame?)?;
+                    if waited.is_zero() && matches!(reply, Reply::Append(Ok(_))) {
+                        self.link.response_timeout = check_interval;
                     }
-                    Err(_) if self.in_flight == 0 => {}
-                    Err(elapsed) => {
-                        waited += check_interval;
-                        if self.link.is_overdue(waited) {
-                            self.link.response_timeout = self.link.context.timing.store_timeout().min(2 * waited);
-                            return Err(elapsed.into());
-                        }
+                    return self.on_response(reply);
+                }
+                () = sleep_until_some(check_at) => {
+                    (check_at, waited) = (None, waited + check_interval);
+                    if self.link.is_overdue(waited) {
+                        self.link.response_timeout = self.link.context.timing.store_timeout().min(2 * waited);
+                        return Err(io::ErrorKind::TimedOut.into());
                     }
-                },
+                }
+                () = sleep_until_some(opens_at), if !has_capacity => {}
                 request = self.requests.next(), if has_capacity => match request {
                     Some(request) => self.send_or_hold(connection, request).await?,
                     None => {
@@ -269,8 +272,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
 
     fn on_response(&mut self, reply: Reply) -> io::Result<Option<StreamAppendResult<TypeConfig>>> {
         match reply {
-            Reply::Append(result) if self.in_flight > 0 => {
-                self.in_flight -= 1;
+            Reply::Append(result) if !self.in_flight.is_empty() => {
+                self.in_flight.pop();
                 if let Ok(Some(last)) = &result {
                     let AppendLink { context, lag, .. } = &mut *self.link;
                     context.sync_gate.on_follower_ack(last.index);
@@ -286,6 +289,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Session<'_, S> 
                 Err(crate::codec::invalid_data(format!("expected an append response, received {other:?}")))
             }
         }
+    }
+}
+
+async fn sleep_until_some(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 

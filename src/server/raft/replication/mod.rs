@@ -10,3 +10,4 @@ pub(crate) mod follower;
 pub(crate) mod lag;
 pub(crate) mod network;
 pub(crate) mod snapshot;
+mod window;
