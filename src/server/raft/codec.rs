@@ -4,7 +4,7 @@
 //! position   term u64, index u64
 //! vote       term u64, member u64, committed u8; in the WAL, a position may follow as the vote floor
 //! payload    kind u8: 0 blank | 1 proposal, then the envelope | 2 membership, then JSON
-//!                     | 3 feature level change, then the envelope
+//!                     | 3 feature level change, then the envelope | 4 proposal, then the packed envelope
 //! ```
 //! Memberships are rare and small, so they use JSON. Everything else is decoded without a copy.
 
@@ -17,7 +17,9 @@ use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
 use kvorum_state::apply::{Command, Envelope, ProposalId};
 use kvorum_state::mvcc::{Op, TxnOp};
+use kvorum_state::standby::{Request, Step};
 use kvorum_storage::UnsupportedVersion;
+use kvorum_storage::compression::{self, Unpacked};
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
@@ -29,6 +31,11 @@ const PROPOSAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 /// A kind of its own, so that the log store finds it without decoding, and 0.1 rejects it before storing it.
 const RAISE_LEVEL: u8 = 3;
+/// A proposal whose values its proposer has compressed. Peers, the WAL and the segments take those frames as they are.
+const PACKED: u8 = 4;
+
+/// The level from which proposals are packed.
+pub(crate) const PACKED_LEVEL: FeatureLevel = FeatureLevel(3);
 
 /// A sync writes whole pages, so compressing less than one would only delay the response.
 const COMPRESSED_ENTRY_BYTES_MIN: usize = 4096;
@@ -106,13 +113,35 @@ pub(crate) fn proposal(envelope: &[u8]) -> Proposal {
     Proposal(bytes.freeze())
 }
 
-/// Returns the envelope of a proposal, without a copy.
-pub(crate) fn envelope(proposal: &Proposal) -> Bytes {
-    proposal.0.slice(1..)
+/// Like [`proposal`], but compresses the large values. It needs [`PACKED_LEVEL`].
+pub(crate) fn packed_proposal(envelope: &Bytes) -> Proposal {
+    let packed = compression::pack(envelope, large_values(envelope).iter().map(|value| &value[..]));
+    // A bad frame would reach every member.
+    match packed.filter(|packed| compression::unpack(packed).is_some_and(|plain| plain == *envelope)) {
+        Some(packed) => Proposal([&[PACKED], &packed[..]].concat().into()),
+        None => proposal(envelope),
+    }
+}
+
+pub(crate) fn is_packed(payload: &[u8]) -> bool {
+    payload.first() == Some(&PACKED)
+}
+
+/// Returns the encoded envelope of a proposal.
+pub(crate) fn unpack(proposal: &Proposal) -> io::Result<Unpacked> {
+    let rest = proposal.0.slice(1..);
+    match is_packed(&proposal.0) {
+        true => Unpacked::new(&rest).ok_or_else(|| invalid_data("cannot decompress a log entry".into())),
+        false => Ok(Unpacked::plain(rest)),
+    }
 }
 
 pub(crate) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
-    Envelope::decode(envelope(proposal)).map_err(|error| match error.is_newer {
+    decode_unpacked(&unpack(proposal)?)
+}
+
+pub(crate) fn decode_unpacked(envelope: &Unpacked) -> io::Result<Envelope> {
+    Envelope::decode(envelope.data().clone()).map_err(|error| match error.is_newer {
         true => UnsupportedVersion(error.to_string()).into(),
         false => invalid_data(error.to_string()),
     })
@@ -121,7 +150,7 @@ pub(crate) fn decode_envelope(proposal: &Proposal) -> io::Result<Envelope> {
 /// Decodes what a follower forwarded. Only the leader creates entries of the other kinds.
 pub(crate) fn forwarded_envelope(bytes: &Bytes) -> io::Result<Envelope> {
     match bytes.first() {
-        Some(&PROPOSAL) => decode_envelope(&Proposal(bytes.clone())),
+        Some(&(PROPOSAL | PACKED)) => decode_envelope(&Proposal(bytes.clone())),
         _ => Err(invalid_data("the entry is not a proposal".into())),
     }
 }
@@ -142,15 +171,29 @@ pub(crate) fn raised_level(payload: &Payload) -> io::Result<Option<FeatureLevel>
     }
 }
 
-/// Returns the values in an encoded payload that the WAL should compress, as slices of it.
+/// Returns the values in an encoded payload that the WAL compresses below [`PACKED_LEVEL`], as slices of it.
 pub(crate) fn compressible_values(payload: &Bytes) -> Vec<Bytes> {
+    match payload.first() {
+        Some(&PROPOSAL) if payload.len() >= COMPRESSED_ENTRY_BYTES_MIN => large_values(&payload.slice(1..)),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the values in an encoded envelope that are worth compressing, as slices of it.
+fn large_values(envelope: &Bytes) -> Vec<Bytes> {
     let mut values = Vec::new();
-    if payload.len() >= COMPRESSED_ENTRY_BYTES_MIN
-        && let Ok(envelope) = forwarded_envelope(payload)
+    if envelope.len() >= COMPRESSED_VALUE_BYTES_MIN
+        && let Ok(envelope) = Envelope::decode(envelope.clone())
     {
         match envelope.command.without_identity() {
             Command::Put(op) => values.push(op.value.clone()),
             Command::Txn(op) => collect_values(op, &mut values),
+            Command::Standby(step) => {
+                if let Step(Request::Replay(replay)) = &**step {
+                    values
+                        .extend(replay.events.iter().flat_map(|event| &event.kv).map(|kv| kv.value.clone()));
+                }
+            }
             _ => {}
         }
     }
@@ -187,7 +230,7 @@ pub(crate) fn is_membership(payload: &[u8]) -> bool {
 pub(crate) fn payload(bytes: Bytes) -> io::Result<Payload> {
     match bytes.first() {
         Some(&BLANK) => Ok(Payload::Blank),
-        Some(&(PROPOSAL | RAISE_LEVEL)) => Ok(Payload::Normal(Proposal(bytes))),
+        Some(&(PROPOSAL | RAISE_LEVEL | PACKED)) => Ok(Payload::Normal(Proposal(bytes))),
         Some(&MEMBERSHIP) => Ok(Payload::Membership(membership_from_json(&bytes[1..])?)),
         Some(other) => Err(UnsupportedVersion(format!("log entry has the unknown kind {other}")).into()),
         None => Err(invalid_data("log entry is empty".into())),
@@ -300,7 +343,7 @@ mod tests {
             let after = payload(payload_bytes(&before)).unwrap();
             assert_eq!(format!("{before:?}"), format!("{after:?}"));
         }
-        assert_eq!(envelope(&proposal(b"envelope")).as_ref(), b"envelope");
+        assert_eq!(unpack(&proposal(b"envelope")).unwrap().data().as_ref(), b"envelope");
     }
 
     #[test]
@@ -324,6 +367,11 @@ mod tests {
             let payload = proposal(&Envelope { id: ProposalId::default(), command }.encode()).0;
             let packed = pack(&payload, compressible_values(&payload).iter().map(|value| &value[..]));
             assert_eq!(packed.is_some(), plain_bytes.is_some());
+            let entry = packed_proposal(&payload.slice(1..));
+            let unpacked = unpack(&entry).unwrap();
+            assert!(is_packed(&entry.0) && entry.0.len() < 400);
+            assert_eq!(unpacked.data(), &payload[1..]);
+            assert!(large_values(unpacked.data()).iter().all(|value| unpacked.frame_of(value).is_some()));
             assert!(packed.zip(plain_bytes).is_none_or(|(packed, bytes)| packed.len() < bytes + 200));
         }
     }

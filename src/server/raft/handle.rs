@@ -95,7 +95,12 @@ impl Handle {
     pub async fn propose(&self, command: Command) -> Result<Proposed, Error> {
         let permit = self.parts.admission.admit(&command).await?;
         let applied = self.parts.applied.index();
-        let response = self.parts.proposals.enqueue(command, self.parts.max_request_bytes, permit)?;
+        let response = self.parts.proposals.enqueue(
+            command,
+            self.parts.max_request_bytes,
+            self.parts.state.feature_level(),
+            permit,
+        )?;
         self.parts.write_check.record_write(applied);
         response.await.unwrap_or(Err(Error::Stopped))
     }

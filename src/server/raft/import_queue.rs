@@ -40,7 +40,12 @@ impl ImportQueue {
             let _ = timeout(parts.timing.election, self.wait_for_turn(*session, records.start)).await;
         }
         let permit = parts.admission.admit(&command).await?;
-        let response = parts.proposals.enqueue(command, codec::ENVELOPE_BYTES_MAX, permit)?;
+        let response = parts.proposals.enqueue(
+            command,
+            codec::ENVELOPE_BYTES_MAX,
+            parts.state.feature_level(),
+            permit,
+        )?;
         if let Some((session, records)) = load {
             self.queued.send_replace((session, records.end));
         }

@@ -11,7 +11,7 @@
 //! ```
 //! Integers are little-endian. Decompression never allocates more than [`PLAIN_BYTES_MAX`], whatever the input says.
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
 use zstd::zstd_safe::{self, CCtx, DCtx};
 
@@ -61,18 +61,21 @@ fn looks_random(value: &[u8]) -> bool {
 
 /// Returns a frame that holds `value`, unless that saves too little. The frame may refer to `base`, which is empty or
 /// passes [`can_be_base`].
-pub(crate) fn compress(value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
+pub fn compress(value: &[u8], base: &[u8]) -> Option<Vec<u8>> {
     if value.len() > PLAIN_BYTES_MAX || looks_random(value) {
         return None;
     }
-    let frame_bytes_max = value.len().checked_sub(SAVED_BYTES_MIN.max(value.len() / 8))?;
     let mut frame = Vec::with_capacity(zstd_safe::compress_bound(value.len()));
     with_context(&COMPRESSORS, |context| context.compress_using_dict(&mut frame, value, base, LEVEL).ok())?;
-    (frame.len() <= frame_bytes_max).then_some(frame)
+    saves_enough(&frame, value).then_some(frame)
+}
+
+pub(crate) fn saves_enough(frame: &[u8], value: &[u8]) -> bool {
+    frame.len() + SAVED_BYTES_MIN.max(value.len() / 8) <= value.len()
 }
 
 /// Returns the content of a frame, or `None` unless it is valid and exactly `len` bytes long.
-pub(crate) fn decompress(frame: &[u8], base: &[u8], len: usize) -> Option<Vec<u8>> {
+pub fn decompress(frame: &[u8], base: &[u8], len: usize) -> Option<Vec<u8>> {
     let mut value = (len <= PLAIN_BYTES_MAX).then(|| vec![0; len])?;
     decompress_into(frame, base, &mut value).map(|()| value)
 }
@@ -131,6 +134,49 @@ pub fn unpack(mut packed: &[u8]) -> Option<Vec<u8>> {
     Some(data)
 }
 
+/// Unpacked data with the frames of its values, so that they need not be compressed again.
+#[derive(Clone, Default)]
+pub struct Unpacked {
+    data: Bytes,
+    /// The offset and length of each value in `data`, in ascending order, with its frame.
+    frames: Vec<((usize, usize), Bytes)>,
+}
+
+impl Unpacked {
+    /// Like [`unpack`].
+    pub fn new(packed: &Bytes) -> Option<Self> {
+        let mut unpacked = Self::plain(unpack(packed)?.into());
+        let (mut rest, mut offset) = (&packed[..], 0);
+        while let Some((len, stored)) = take_part(&mut rest) {
+            if stored.len() != len {
+                unpacked.frames.push(((offset, len), packed.slice_ref(stored)));
+            }
+            offset += len;
+        }
+        Some(unpacked)
+    }
+
+    /// Wraps data that was never packed.
+    pub fn plain(data: Bytes) -> Self {
+        Self { data, frames: Vec::new() }
+    }
+
+    pub fn data(&self) -> &Bytes {
+        &self.data
+    }
+
+    pub fn has_frames(&self) -> bool {
+        !self.frames.is_empty()
+    }
+
+    /// Returns the frame that `value` came from. Only a slice of [`Self::data`] has one, and an equal copy has none.
+    pub fn frame_of(&self, value: &[u8]) -> Option<&[u8]> {
+        let place = (value.as_ptr().addr().wrapping_sub(self.data.as_ptr().addr()), value.len());
+        let at = self.frames.binary_search_by_key(&place, |(place, _)| *place).ok()?;
+        Some(&self.frames[at].1)
+    }
+}
+
 fn take_part<'a>(packed: &mut &'a [u8]) -> Option<(usize, &'a [u8])> {
     let (len, stored_len) = (packed.try_get_u32_le().ok()?, packed.try_get_u32_le().ok()?);
     Some((len as usize, packed.split_off(..stored_len as usize)?))
@@ -173,6 +219,17 @@ pub(crate) mod tests {
             }
         }
         assert!(packed_count > 100, "{packed_count}");
+    }
+
+    #[test]
+    fn only_an_exact_slice_of_unpacked_data_has_a_frame() {
+        let data = text(1, 3000);
+        let unpacked = Unpacked::new(&pack(&data, [&data[100..2100]]).unwrap().into()).unwrap();
+        let own = unpacked.data();
+        assert_eq!(unpacked.frame_of(&own[100..2100]), compress(&data[100..2100], &[]).as_deref());
+        for other in [&own[100..2099], &own[101..2101], &own[..100], &data[100..2100]] {
+            assert_eq!(unpacked.frame_of(other), None);
+        }
     }
 
     #[test]

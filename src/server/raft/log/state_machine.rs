@@ -20,6 +20,7 @@ use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Re
 use kvorum_state::engine::REPAIR_FEATURE_LEVEL;
 use kvorum_state::mvcc::Event;
 use kvorum_state::standby::{Import, Phase};
+use kvorum_storage::compression::Unpacked;
 use kvorum_storage::wal;
 use kvorum_telemetry::metrics::{Metrics, Timings};
 use openraft::entry::EntryPayload;
@@ -106,6 +107,9 @@ pub(crate) struct StateMachine {
     context: Arc<ApplyContext>,
 }
 
+/// A proposal, and the bytes that its keys and values are slices of.
+type Decoded = (Envelope, Unpacked);
+
 /// The applier and its observers, which move to another thread together.
 struct Worker {
     applier: Applier,
@@ -128,9 +132,15 @@ impl Worker {
         self.applier.can_read_values(command, &|| is_awaited(&self.context, *id))
     }
 
-    fn apply(&mut self, index: LogIndex, term: Term, envelope: Envelope) -> Result<Outcome, Rejection> {
+    fn apply(
+        &mut self,
+        index: LogIndex,
+        term: Term,
+        (envelope, encoded): Decoded,
+    ) -> Result<Outcome, Rejection> {
         let (id, what, started) = (envelope.id, envelope.command.name(), Instant::now());
-        let applied = self.applier.apply(index, term, envelope, &|| is_awaited(&self.context, id));
+        let apply = || self.applier.apply(index, term, envelope, &|| is_awaited(&self.context, id));
+        let applied = self.context.state.store().with_frames(encoded, apply);
         let took = started.elapsed();
         self.apply_seconds.observe(what, applied.outcome.is_ok(), took);
         self.context.metrics.server.worked(what, took);
@@ -254,16 +264,16 @@ impl StateMachine {
         &mut self,
         index: LogIndex,
         term: Term,
-        mut envelope: Envelope,
+        mut decoded: Decoded,
     ) -> io::Result<Result<Outcome, Rejection>> {
         let may_wait = self.repairs_damage;
         loop {
-            let attempt = move |worker: &mut Worker| match may_wait && !worker.can_read_values(&envelope) {
-                true => ControlFlow::Continue(envelope),
-                false => ControlFlow::Break(worker.apply(index, term, envelope)),
+            let attempt = move |worker: &mut Worker| match may_wait && !worker.can_read_values(&decoded.0) {
+                true => ControlFlow::Continue(decoded),
+                false => ControlFlow::Break(worker.apply(index, term, decoded)),
             };
-            envelope = match self.run_blocking(attempt).await? {
-                ControlFlow::Continue(envelope) => envelope,
+            decoded = match self.run_blocking(attempt).await? {
+                ControlFlow::Continue(decoded) => decoded,
                 ControlFlow::Break(outcome) => {
                     self.resume();
                     return Ok(outcome);
@@ -324,17 +334,19 @@ impl StateMachine {
     }
 
     async fn apply_proposal(&mut self, term: u64, index: u64, proposal: &Proposal) -> io::Result<()> {
-        let envelope = codec::decode_envelope(proposal)?;
-        self.count_bytes(wal::stored_bytes(proposal.0.len()));
+        let encoded = codec::unpack(proposal)?;
+        let envelope = codec::decode_unpacked(&encoded)?;
+        // Memory and the time to replay the log depend on the plain size.
+        self.count_bytes(wal::stored_bytes(1 + encoded.data().len()));
         let (id, term, index) = (envelope.id, Term(term), LogIndex(index + 1));
         let outcome = if self.worker()?.may_block(&envelope) {
             // A small entry can copy a large value.
             self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
             // Earlier requests must not wait for this entry.
             self.end_batch();
-            self.apply_blocking(index, term, envelope).await?
+            self.apply_blocking(index, term, (envelope, encoded)).await?
         } else {
-            self.worker()?.apply(index, term, envelope)
+            self.worker()?.apply(index, term, (envelope, encoded))
         };
         if matches!(outcome, Err(Rejection::Storage)) {
             // The entry is half applied, so no checkpoint may follow.

@@ -55,7 +55,8 @@ pub(crate) struct LogStore {
     pub commit_hint: CommitHint,
     pub sync_gate: SyncGate,
     purged: Option<LogId>,
-    is_compressing: bool,
+    /// The stored level for which the WAL's compression was last chosen.
+    compression_level: FeatureLevel,
 }
 
 /// The last known commit position, up to which a restart applies the log. It is written with the next entries or by
@@ -152,7 +153,7 @@ impl LogStore {
             election_timer: ElectionTimer::default(),
             committed: position(&recovered.committed)?,
             purged,
-            is_compressing: false,
+            compression_level: FeatureLevel::BASE,
         })
     }
 
@@ -304,9 +305,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             records.push(record(&entry));
         }
         // The data directory is marked by now, so no older release opens this WAL.
-        if !self.is_compressing && self.levels.get().stored >= COMPRESSION_FEATURE_LEVEL {
-            self.wal.start_compressing(codec::compressible_values);
-            self.is_compressing = true;
+        let level = self.levels.get().stored;
+        if std::mem::replace(&mut self.compression_level, level) < level && level >= COMPRESSION_FEATURE_LEVEL
+        {
+            // From that level on, the proposer has already tried.
+            self.wal.start_compressing(if level < codec::PACKED_LEVEL {
+                codec::compressible_values
+            } else {
+                |_| Vec::new()
+            });
         }
         let last = match records.last() {
             Some(Record::Entry(last)) => last.index,

@@ -22,6 +22,7 @@ use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::{LogIndex, MemberId, Term};
 use kvorum_state::apply::{Command, Envelope, Outcome, PROPOSAL_WINDOW, ProposalId};
 use parking_lot::Mutex;
@@ -113,15 +114,17 @@ impl Proposals {
 
     /// Proposes a command on behalf of the server, without the limits on clients, and waits until it is applied here.
     pub(crate) async fn propose_internal(&self, command: Command) -> Response {
-        self.enqueue(command, usize::MAX, None)?.await.unwrap_or(Err(Error::Stopped))
+        self.enqueue(command, usize::MAX, FeatureLevel::BASE, None)?.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Queues a command of at most `bytes_max`. Proposals enter the log in this order, unless they have to be sent
-    /// again. The permit is held until the proposal completes, even if the caller gives up.
+    /// again. The permit is held until the proposal completes, even if the caller gives up. The cluster has
+    /// reached `level`.
     pub(crate) fn enqueue(
         &self,
         command: Command,
         bytes_max: usize,
+        level: FeatureLevel,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<oneshot::Receiver<Response>, Error> {
         let sequence = self.next_sequence();
@@ -129,7 +132,12 @@ impl Proposals {
         if envelope.len() > bytes_max {
             return Err(Error::TooLarge);
         }
-        Ok(self.add(sequence, codec::proposal(&envelope), permit))
+        let proposal = if level >= codec::PACKED_LEVEL {
+            codec::packed_proposal(&envelope)
+        } else {
+            codec::proposal(&envelope)
+        };
+        Ok(self.add(sequence, proposal, permit))
     }
 
     pub(crate) fn next_sequence(&self) -> u64 {

@@ -63,6 +63,12 @@ impl Admission {
     /// all of them, and again at each restart.
     pub(super) fn check_forwarded(&self, proposal: &Bytes) -> io::Result<()> {
         let command = codec::forwarded_envelope(proposal)?.command;
+        if codec::is_packed(proposal) && self.state.feature_level() < codec::PACKED_LEVEL {
+            return Err(invalid_data(format!(
+                "a packed proposal needs feature level {}",
+                codec::PACKED_LEVEL
+            )));
+        }
         if command.puts_empty_key() {
             return Err(invalid_data("the proposal puts an empty key".into()));
         }

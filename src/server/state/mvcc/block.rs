@@ -11,6 +11,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use kvorum_storage::segments::{Compressible, Extent, Segments, StoredValues};
@@ -73,11 +74,16 @@ impl ValueRef {
     }
 }
 
+/// The zstd frames that some of a block's values came with, by the offset of the value. They are copies, because a slice
+/// would keep a whole batch of log entries in memory.
+type Frames = Vec<(usize, Box<[u8]>)>;
+
 /// A block that is still growing.
 #[derive(Default)]
 pub(super) struct BlockBuilder {
     pub(super) heads: Vec<u8>,
     pub(super) values: Vec<u8>,
+    frames: Frames,
 }
 
 impl BlockBuilder {
@@ -86,7 +92,13 @@ impl BlockBuilder {
     }
 
     /// Appends a value, and the head that `encode` writes for its reference. Returns the offset of the head.
-    pub(super) fn push(&mut self, value: &[u8], encode: impl FnOnce(&[u8], &mut Vec<u8>)) -> usize {
+    pub(super) fn push(
+        &mut self,
+        value: &[u8],
+        frame: Option<&[u8]>,
+        encode: impl FnOnce(&[u8], &mut Vec<u8>),
+    ) -> usize {
+        self.frames.extend(frame.map(|frame| (self.values.len(), frame.into())));
         let length = |data: &[u8]| u32::try_from(data.len()).expect("a record is smaller than 4 GiB");
         let reference = [length(&self.values), length(value), crc32c::crc32c(value)].map(u32::to_le_bytes);
         let offset = self.heads.len();
@@ -95,9 +107,15 @@ impl BlockBuilder {
         offset
     }
 
-    /// Copies into allocations of the exact size, because the heads are kept for a long time.
-    pub(super) fn build(&self, may_compress: bool) -> Block {
-        Block { may_compress, ..Block::in_memory(&self.heads, &self.values, 0) }
+    /// Empties the builder. It copies into allocations of the exact size, because the heads are kept for a long time.
+    pub(super) fn build(&mut self, may_compress: bool) -> Block {
+        let mut block = Block { may_compress, ..Block::in_memory(&self.heads, &self.values, 0) };
+        if let Storage::Memory { frames, .. } = block.storage.get_mut() {
+            *frames = Some(Arc::new(std::mem::take(&mut self.frames)));
+        }
+        self.heads.clear();
+        self.values.clear();
+        block
     }
 }
 
@@ -107,6 +125,7 @@ enum Storage {
     Memory {
         data: Bytes,
         start: usize,
+        frames: Option<Arc<Frames>>,
     },
     Disk(Extent),
 }
@@ -123,7 +142,8 @@ pub(super) struct Block {
 impl Block {
     /// Copies heads, and their values, which begin at offset `start`.
     pub(super) fn in_memory(heads: &[u8], values: &[u8], start: usize) -> Self {
-        let storage = RwLock::new(Storage::Memory { data: Bytes::copy_from_slice(values), start });
+        let storage =
+            RwLock::new(Storage::Memory { data: Bytes::copy_from_slice(values), start, frames: None });
         Self { heads: Bytes::copy_from_slice(heads), values_len: values.len(), may_compress: false, storage }
     }
 
@@ -147,20 +167,26 @@ impl Block {
     pub(super) fn store(&self, segments: &Segments) -> io::Result<Extent> {
         let storage = self.storage.upgradable_read();
         let extent = match &*storage {
-            Storage::Memory { data, .. } => segments.append(&self.heads, data, &self.compressible())?,
+            Storage::Memory { data, frames, .. } => {
+                segments.append(&self.heads, data, &self.compressible(frames.as_deref()))?
+            }
             Storage::Disk(extent) => return Ok(extent.clone()),
         };
         *RwLockUpgradableReadGuard::upgrade(storage) = Storage::Disk(extent.clone());
         Ok(extent)
     }
 
-    fn compressible(&self) -> Vec<Compressible<'_>> {
+    fn compressible<'a>(&'a self, frames: Option<&'a Frames>) -> Vec<Compressible<'a>> {
         if !self.may_compress || self.values_len < COMPRESSED_BYTES_MIN {
             return Vec::new();
         }
         let values = records(&self.heads).filter_map(|(_, head)| {
             let range = ValueRef::of(&head).range();
-            (range.len() >= COMPRESSED_BYTES_MIN).then(|| Compressible { key: fields(&head).key, range })
+            (range.len() >= COMPRESSED_BYTES_MIN).then(|| Compressible {
+                key: fields(&head).key,
+                frame: find_frame(frames, range.start),
+                range,
+            })
         });
         values.collect()
     }
@@ -169,7 +195,7 @@ impl Block {
     pub(super) fn read(&self, range: Range<usize>, may_block: bool) -> io::Result<Values> {
         let storage = self.storage.read().clone();
         Ok(match storage {
-            Storage::Memory { data, start } => Values(Source::Memory { data, start }),
+            Storage::Memory { data, start, frames } => Values(Source::Memory { data, start, frames }),
             Storage::Disk(extent) => Values(Source::Disk(extent.read_values(range, may_block)?)),
         })
     }
@@ -207,22 +233,36 @@ impl Block {
     }
 }
 
+fn find_frame(frames: Option<&Frames>, offset: usize) -> Option<&[u8]> {
+    let frames = frames?;
+    Some(&frames[frames.binary_search_by_key(&offset, |(offset, _)| *offset).ok()?].1)
+}
+
 /// Values that have been read. [`Values::get`] is the only way to them, so none is used unverified.
 pub(super) struct Values(Source);
 
 enum Source {
-    Memory { data: Bytes, start: usize },
+    Memory { data: Bytes, start: usize, frames: Option<Arc<Frames>> },
     Disk(StoredValues),
 }
 
 impl Values {
+    /// Returns a zstd frame of the whole value, if one exists already.
+    pub(super) fn frame(&self, reference: ValueRef) -> Option<&[u8]> {
+        match &self.0 {
+            _ if reference.len == 0 => None,
+            Source::Memory { frames, .. } => find_frame(frames.as_deref(), reference.range().start),
+            Source::Disk(values) => values.whole_frame(reference.range()),
+        }
+    }
+
     pub(super) fn get(&self, reference: ValueRef) -> io::Result<Bytes> {
         let range = reference.range();
         if range.is_empty() {
             return Ok(Bytes::new());
         }
         match &self.0 {
-            Source::Memory { data, start } => Ok(data.slice(range.start - start..range.end - start)),
+            Source::Memory { data, start, .. } => Ok(data.slice(range.start - start..range.end - start)),
             Source::Disk(values) => values.get(range, reference.checksum),
         }
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kvorum_core::types::Revision;
+use kvorum_storage::compression::Unpacked;
 
 use super::block::{Block, BlockBuilder, ValueRef};
 use super::entry::Entry;
@@ -152,6 +153,8 @@ pub(super) struct Log {
     unwritten_bytes: u64,
     /// Whether the feature level allows new blocks to be compressed.
     pub(super) may_compress: bool,
+    /// The log entry that is being applied, if its proposer has compressed values.
+    pub(super) applying: Unpacked,
 }
 
 impl Log {
@@ -201,7 +204,8 @@ impl Log {
         }
         let mut chunk = self.chunks.last_entry().expect("the open chunk exists");
         chunk.get_mut().last = revision;
-        let location = Location::new(*chunk.key(), self.open.push(value, encode));
+        let location =
+            Location::new(*chunk.key(), self.open.push(value, self.applying.frame_of(value), encode));
         self.bytes += (self.open.len() - before) as u64;
         if self.open.len() >= CHUNK_BYTES {
             self.seal();
@@ -228,12 +232,10 @@ impl Log {
     /// Seals the open chunk, so that every record can be shared, written and rewritten.
     pub(super) fn seal(&mut self) {
         let Some(mut chunk) = self.chunks.last_entry().filter(|_| self.open.len() > 0) else { return };
-        chunk.get_mut().block = Some(Arc::new(self.open.build(self.may_compress)));
         self.unwritten.insert(*chunk.key());
         self.unwritten_bytes += self.open.len() as u64;
         self.head_bytes += self.open.heads.len() as u64;
-        self.open.heads.clear();
-        self.open.values.clear();
+        chunk.get_mut().block = Some(Arc::new(self.open.build(self.may_compress)));
     }
 
     /// Returns the oldest sealed block that is not on disk, after it has accounted for those that now are.
@@ -250,7 +252,10 @@ impl Log {
 
     /// Shares a sealed chunk, or copies the open one.
     fn block(&self, chunk: &Chunk) -> Arc<Block> {
-        chunk.block.clone().unwrap_or_else(|| Arc::new(self.open.build(false)))
+        chunk
+            .block
+            .clone()
+            .unwrap_or_else(|| Arc::new(Block::in_memory(&self.open.heads, &self.open.values, 0)))
     }
 
     fn chunk(&self, number: u64) -> &Chunk {

@@ -89,7 +89,9 @@ impl Store {
         }
         if missing.is_empty() {
             let mut values = values.into_iter();
-            self.rewrite_with(number, &chunk, Some(to), |_| Ok(values.next().expect("one for each head")))?;
+            self.rewrite_with(number, &chunk, Some(to), |_| {
+                Ok((values.next().expect("one for each head"), None))
+            })?;
         }
         Ok(missing)
     }

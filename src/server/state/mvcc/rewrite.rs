@@ -119,21 +119,25 @@ impl Store {
         let Some(chunk) = self.read().log.share_one(number) else { return Ok(()) };
         let has_live = chunk.block.live_heads(&chunk.dead).next().is_some();
         let values = if has_live { chunk.block.read_all() } else { chunk.block.read(0..0, true) }?;
-        self.rewrite_with(number, &chunk, to, |head| values.get(ValueRef::of(head)))
+        self.rewrite_with(number, &chunk, to, |head| {
+            let reference = ValueRef::of(head);
+            Ok((values.get(reference)?, values.frame(reference)))
+        })
     }
 
-    /// Replaces a chunk by its live records, with the values that `value_of` returns. The caller is trimming.
-    pub(super) fn rewrite_with(
+    /// Replaces a chunk by its live records, with the values and frames that `value_of` returns. The caller is trimming.
+    pub(super) fn rewrite_with<'a>(
         &self,
         number: u64,
         SharedChunk { block: old, dead }: &SharedChunk,
         to: Option<&Segments>,
-        mut value_of: impl FnMut(&Record<'_>) -> io::Result<Bytes>,
+        mut value_of: impl FnMut(&Record<'_>) -> io::Result<(Bytes, Option<&'a [u8]>)>,
     ) -> io::Result<()> {
         let (mut builder, mut moved) = (BlockBuilder::default(), Vec::new());
         for (offset, head) in old.live_heads(dead) {
-            let value = value_of(&head)?;
-            moved.push((offset, builder.push(&value, |value, out| head.encode_with_value(value, out))));
+            let (value, frame) = value_of(&head)?;
+            moved
+                .push((offset, builder.push(&value, frame, |value, out| head.encode_with_value(value, out))));
         }
         let block = builder.build(self.read().log.may_compress);
         if let Some(segments) = to.filter(|_| !moved.is_empty()) {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_storage::compression::Unpacked;
 use kvorum_storage::segments::Segments;
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
@@ -275,6 +276,18 @@ impl Store {
     /// Lets the blocks that are sealed from now on be compressed, until the key space is replaced.
     pub(crate) fn start_compressing(&self) {
         self.alter(|space| space.log.may_compress = true);
+    }
+
+    /// Runs `apply`, and stores the values that it takes from `entry` in the frames that they came in.
+    #[doc(hidden)]
+    pub fn with_frames<T>(&self, entry: Unpacked, apply: impl FnOnce() -> T) -> T {
+        if !entry.has_frames() {
+            return apply();
+        }
+        self.alter(|space| space.log.applying = entry);
+        let result = apply();
+        self.alter(|space| std::mem::take(&mut space.log.applying));
+        result
     }
 
     /// Moves the sealed chunks to disk in the middle of a write. The next flush retries and reports a failure.

@@ -3,6 +3,7 @@
 //! The encoder remembers the last whole value of each key in the active segment. An incompressible value is never a
 //! base, so it costs no read, and at most one attempt at compression.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
@@ -10,7 +11,7 @@ use std::ops::Range;
 use super::Segment;
 use super::frame::{BASE_BYTES_MAX, BaseRef, Frame};
 use super::offsets::{Mark, Offsets};
-use crate::compression::{can_be_base, compress};
+use crate::compression::{can_be_base, compress, saves_enough};
 
 /// The memory for remembered bases. If it is full, all are forgotten. It fits a segment of Kubernetes' Pods.
 const BASES_BYTES_MAX: usize = 2 << 20;
@@ -22,6 +23,8 @@ pub struct Compressible<'a> {
     pub key: &'a [u8],
     /// Its place in the block's values. It is not empty.
     pub range: Range<usize>,
+    /// The whole value as a zstd frame, if it has been compressed before.
+    pub frame: Option<&'a [u8]>,
 }
 
 /// The values of a block, of which some are compressed.
@@ -88,9 +91,10 @@ impl Encoder {
         let offsets_len = Offsets::encoded_len(compressible.len());
         let mut out = Output { segment, offset: heads_end + offsets_len as u64, values: Vec::new() };
         let (mut marks, mut done) = (Vec::with_capacity(compressible.len()), 0);
-        for Compressible { key, range } in compressible {
+        for Compressible { key, range, frame } in compressible {
             let value = &values[range.clone()];
-            if let Some((base, zstd)) = self.compress(key, value, &out)? {
+            let delta = self.delta(key, value, &out)?.map(|(base, delta)| (Some(base), Cow::from(delta)));
+            if let Some((base, zstd)) = delta.or_else(|| Some((None, whole(value, *frame)?))) {
                 out.values.extend_from_slice(&values[done..range.start]);
                 let start = out.values.len();
                 Frame { base, zstd: &zstd }.encode(&mut out.values);
@@ -113,25 +117,25 @@ impl Encoder {
         Ok(Some(Encoded { values: out.values, offsets }))
     }
 
-    /// Returns a zstd frame and its base, or `None` if the value stays plain.
-    fn compress(
+    /// Returns the key's base and a zstd frame that refers to it. If that does not pay, it forgets the base.
+    fn delta(
         &mut self,
         key: &[u8],
         value: &[u8],
         out: &Output<'_>,
-    ) -> io::Result<Option<(Option<BaseRef>, Vec<u8>)>> {
+    ) -> io::Result<Option<(BaseRef, Vec<u8>)>> {
         if let Some(base) = self.bases.get_mut(key) {
             if base.suits(value.len())
                 && let Some(delta) = compress(value, &out.read_base(base.location)?)
                 && base.pays(delta.len())
             {
                 base.delta_bytes += delta.len();
-                return Ok(Some((Some(base.location), delta)));
+                return Ok(Some((base.location, delta)));
             }
             self.bases.remove(key);
             self.bases_bytes -= key.len() + BASE_OVERHEAD_BYTES;
         }
-        Ok(compress(value, &[]).map(|whole| (None, whole)))
+        Ok(None)
     }
 
     /// The key has no base.
@@ -142,5 +146,13 @@ impl Encoder {
         }
         self.bases_bytes += bytes;
         self.bases.insert(key.into(), Base { location, delta_bytes: 0 });
+    }
+}
+
+/// Returns a zstd frame without a base, or `None` if the value stays plain.
+fn whole<'a>(value: &[u8], known: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
+    match known {
+        Some(frame) => saves_enough(frame, value).then_some(frame.into()),
+        None => compress(value, &[]).map(Cow::from),
     }
 }

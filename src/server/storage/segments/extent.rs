@@ -140,6 +140,12 @@ impl StoredValues {
         if is_intact { Ok(()) } else { Err(self.mismatch(range)) }
     }
 
+    /// Returns the zstd frame of a value that is intact and compressed without a base.
+    pub fn whole_frame(&self, range: Range<usize>) -> Option<&[u8]> {
+        let frame = Frame::parse(self.stored(range.clone()).filter(|data| data.len() != range.len())?)?;
+        frame.base.is_none().then_some(frame.zstd)
+    }
+
     /// Returns one value, if its CRC-32C is `checksum`. A mismatch marks the segment as damaged.
     pub fn get(&self, range: Range<usize>, checksum: u32) -> io::Result<Bytes> {
         let (segment, mismatch) = (&self.extent.segment, || self.mismatch(range.clone()));

@@ -57,7 +57,11 @@ fn append(segments: &Segments, records: &[(u8, Vec<u8>)]) -> io::Result<Written>
         let range = data.len()..data.len() + value.len();
         data.extend_from_slice(value);
         if value.len() >= 100 {
-            compressible.push(Compressible { key: std::slice::from_ref(key), range: range.clone() });
+            compressible.push(Compressible {
+                key: std::slice::from_ref(key),
+                range: range.clone(),
+                frame: None,
+            });
         }
         values.push((range, value.clone()));
     }

@@ -13,7 +13,7 @@
 //! ones are filled with zeros ahead of use, purged ones are used again), because growing a file
 //! costs up to twice a write into allocated blocks. The byte layout is in [`segment`].
 //!
-//! Only the files hold compressed entries. Every size that the log reports or limits is that of the plain entries.
+//! The log may compress an entry for its files. Every size that it reports or limits is that of the entries as given.
 //!
 //! What always holds: segments hold a contiguous run of entries; a segment is synced before the next
 //! one is written; each begins with the newest vote, commit hint and purge point, so that older

@@ -31,6 +31,7 @@ const (
 	kindPackedEntry   = 8 // The highest kind.
 
 	payloadProposal = 1
+	payloadPacked   = 4
 )
 
 // ErrDiverged means that two members have different entries with the same index and term.
@@ -141,10 +142,15 @@ func Requests(logs []Log) ([]*pb.InternalRaftRequest, error) {
 		if err != nil {
 			return nil, err
 		}
-		if payload[0] != payloadProposal {
+		envelope := payload[1:]
+		if payload[0] == payloadPacked {
+			if envelope, err = unpack(envelope); err != nil {
+				return nil, fmt.Errorf("entry %d: %w", index, err)
+			}
+		} else if payload[0] != payloadProposal {
 			continue
 		}
-		id, request, err := decodeEnvelope(payload[1:])
+		id, request, err := decodeEnvelope(envelope)
 		if err != nil {
 			return nil, fmt.Errorf("entry %d: %w", index, err)
 		}
