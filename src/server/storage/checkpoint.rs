@@ -40,8 +40,8 @@ pub struct Position {
 /// The folder of checkpoints; cheap to clone.
 #[derive(Clone)]
 pub struct Checkpoints {
-    folder: PathBuf,
-    fs: Arc<dyn Fs>,
+    pub(crate) folder: PathBuf,
+    pub(crate) fs: Arc<dyn Fs>,
     keep: usize,
 }
 

@@ -41,6 +41,7 @@ pub struct Counts {
     /// All changes and syncs.
     pub operations: usize,
     pub syncs: usize,
+    pub reads: usize,
     pub writes: usize,
     pub written_bytes: usize,
 }
@@ -333,6 +334,7 @@ impl File for Memory {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.home.upgrade().inspect(|home| home.lock().counts.reads += 1);
         let bytes = self.bytes.lock();
         let rest = bytes.now.get(offset as usize..).unwrap_or_default();
         let count = rest.len().min(buffer.len());

@@ -32,6 +32,7 @@ pub mod fs;
 #[cfg(any(test, feature = "test-util"))]
 #[doc(hidden)]
 pub mod fs_forgetful;
+mod pin_files;
 mod read_only;
 #[doc(hidden)]
 pub mod segments;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::frame::Frame;
+use super::frame::{Frame, is_intact};
 use super::offsets::Offsets;
 use super::{Directory, HEADER_BYTES, Segment};
 use crate::compression;
@@ -61,6 +61,10 @@ impl Extent {
     /// Returns the size that the segment would have without compression.
     pub fn segment_plain_bytes(&self) -> u64 {
         self.segment.plain_size()
+    }
+
+    pub fn is_segment_damaged(&self) -> bool {
+        self.segment.damage.get().is_some()
     }
 
     pub fn offset(&self) -> u64 {
@@ -133,10 +137,7 @@ impl StoredValues {
 
     /// Verifies the stored bytes of a value, without decompressing them.
     pub(super) fn verify(&self, range: Range<usize>, checksum: u32) -> io::Result<()> {
-        let is_intact = self.stored(range.clone()).is_some_and(|data| match data.len() == range.len() {
-            true => crc32c::crc32c(data) == checksum,
-            false => Frame::parse(data).is_some(),
-        });
+        let is_intact = self.stored(range.clone()).is_some_and(|data| is_intact(data, range.len(), checksum));
         if is_intact { Ok(()) } else { Err(self.mismatch(range)) }
     }
 

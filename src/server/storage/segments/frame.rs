@@ -73,3 +73,8 @@ impl<'a> Frame<'a> {
         base.is_none_or(is_bounded).then_some(Self { base, zstd: stored })
     }
 }
+
+/// Verifies the stored bytes of a value with this plain length and checksum, without decompressing them.
+pub(super) fn is_intact(stored: &[u8], len: usize, checksum: u32) -> bool {
+    if stored.len() == len { crc32c::crc32c(stored) == checksum } else { Frame::parse(stored).is_some() }
+}

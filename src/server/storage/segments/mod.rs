@@ -18,9 +18,12 @@
 //! A failed read marks its segment as *damaged*. It is also a *fault*, which stops the member, unless the owner
 //! [repairs damage](Segments::tolerate_damage). A failed sync is always a fault.
 
+mod copy;
 mod encoder;
 mod extent;
 mod frame;
+mod front;
+mod heads;
 mod offsets;
 mod scrub;
 #[cfg(test)]
@@ -32,14 +35,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
+pub use self::copy::SegmentCopy;
 pub use self::encoder::Compressible;
 use self::encoder::{Encoded, Encoder};
 use self::extent::CountedOffsets;
 pub use self::extent::{Extent, StoredValues};
 use self::frame::BaseRef;
+use self::front::{COMPRESSED, Front, HEADER_BYTES, block_checksum};
+pub use self::heads::HeadReader;
 use self::offsets::Offsets;
 #[doc(hidden)]
 pub use self::scrub::{ListValues, ScrubCursor};
@@ -48,9 +54,6 @@ use super::checkpoint::{LEFT_FOR_THE_LOG_MAX, UNSYNCED_MAX};
 use super::fs::{Disk, File, Fs, Space, Usage};
 
 const SUFFIX: &str = ".segment";
-const HEADER_BYTES: u64 = 12;
-/// Set in the length of the heads if the block has compressed values.
-const COMPRESSED: u32 = 1 << 31;
 /// A segment is also sealed if its plain size is this many times the limit. That bounds the work to reclaim it.
 const PLAIN_FACTOR_MAX: u64 = 16;
 /// This file exists after a fault. The next start then verifies all values.
@@ -126,6 +129,8 @@ struct Segment {
     is_inherited: bool,
     /// The end of the last block that this process has written or loaded. A crash may have torn the rest.
     used_bytes: AtomicU64,
+    /// It has an intact heads file, or needs none.
+    has_heads_file: AtomicBool,
     /// The first failed read.
     damage: OnceLock<String>,
     directory: Arc<Directory>,
@@ -141,6 +146,7 @@ impl Segment {
             saved_bytes: 0.into(),
             is_inherited: size > 0,
             used_bytes: 0.into(),
+            has_heads_file: false.into(),
             damage: OnceLock::new(),
             directory,
         })
@@ -172,14 +178,6 @@ impl Segment {
         base.decode(&stored).ok_or_else(|| self.corrupt(base.offset, "checksum mismatch"))
     }
 
-    /// Returns the checksum of the block at `offset`, given the two lengths in its header.
-    fn checksum(&self, offset: u64, lengths: [u32; 2], heads: &[u8]) -> u32 {
-        let lengths = lengths.map(u32::to_le_bytes);
-        [&self.id.to_le_bytes()[..], &offset.to_le_bytes(), lengths.as_flattened(), heads]
-            .into_iter()
-            .fold(0, crc32c::crc32c_append)
-    }
-
     fn corrupt(&self, offset: u64, what: &str) -> io::Error {
         self.damaged(ErrorKind::InvalidData, format_args!("{what} at byte {offset}"))
     }
@@ -195,23 +193,22 @@ impl Segment {
 
     /// Reads and verifies the heads of the block at `offset`.
     fn read_heads(self: Arc<Self>, offset: u64) -> io::Result<(Bytes, Extent)> {
-        let mut header = self.read(offset, HEADER_BYTES as usize, true)?;
-        let (checksum, lengths) = (header.get_u32_le(), [header.get_u32_le(), header.get_u32_le()]);
-        let (stored_heads_len, stored_values_len) = (lengths[0] & !COMPRESSED, lengths[1]);
-        let mut extent = Extent { segment: self, offset, stored_heads_len, stored_values_len, offsets: None };
+        let header = self.read(offset, HEADER_BYTES as usize, true)?;
+        let (front_bytes, _) = Front::sizes(&header).expect("the header is whole");
+        let data = self.read(offset, front_bytes, true)?;
+        let front = Front::parse(self.id, offset, &data).map_err(|problem| self.corrupt(offset, problem))?;
+        self.locate(offset, front)
+    }
+
+    /// Returns the heads and the extent of a block.
+    fn locate(self: &Arc<Self>, offset: u64, front: Front<'_>) -> io::Result<(Bytes, Extent)> {
+        let Front { heads, offsets, stored_heads_len, stored_values_len } = front;
+        let offsets = offsets.map(|offsets| CountedOffsets::new(offsets, &self.directory));
+        let extent =
+            Extent { segment: Arc::clone(self), offset, stored_heads_len, stored_values_len, offsets };
         if extent.end() > extent.segment_bytes() {
-            return Err(extent.segment.corrupt(offset, "truncated block"));
+            return Err(self.corrupt(offset, "truncated block"));
         }
-        let stored = extent.segment.read(offset + HEADER_BYTES, stored_heads_len as usize, true)?;
-        if extent.segment.checksum(offset, lengths, &stored) != checksum {
-            return Err(extent.segment.corrupt(offset, "checksum mismatch"));
-        }
-        if lengths[0] & COMPRESSED == 0 {
-            return Ok((stored, extent));
-        }
-        let (heads, offsets) = Offsets::split_off(&stored, stored_values_len)
-            .ok_or_else(|| extent.segment.corrupt(offset, "invalid offsets of compressed values"))?;
-        extent.offsets = Some(CountedOffsets::new(offsets, &extent.segment.directory));
         Ok((Bytes::copy_from_slice(heads), extent))
     }
 }
@@ -231,7 +228,7 @@ impl Segments {
         let segment_bytes = segment_bytes.unwrap_or((fs.space(path)?.total / 64).clamp(1 << 20, 64 << 20));
         let directory = Directory::new(fs, path.to_owned());
         let (mut files, mut bytes) = (BTreeMap::new(), 0);
-        for id in directory.fs.list(path)?.iter().filter_map(|name| parse_name(name)) {
+        for id in directory.fs.list(path)?.iter().filter_map(|name| parse_name(name, SUFFIX)) {
             let file = directory.fs.open(&directory.segment_path(id))?;
             let size = file.size_bytes()?;
             bytes += size;
@@ -303,15 +300,7 @@ impl Segments {
 
     /// Reads and verifies the heads of a block. Call it once for each block, because it adds to [`Self::plain_bytes`].
     pub fn read_heads(&self, id: u64, offset: u64) -> io::Result<(Bytes, Extent)> {
-        let segment = self.files.lock().get(&id).cloned();
-        let segment =
-            segment.ok_or_else(|| self.directory.fail(id, ErrorKind::InvalidData, "the file is missing"))?;
-        let (heads, extent) = segment.read_heads(offset)?;
-        extent.segment.used_bytes.fetch_max(extent.end(), Ordering::Release);
-        if extent.segment.is_inherited {
-            self.count_saved(&extent);
-        }
-        Ok((heads, extent))
+        self.head_reader(id)?.read(offset)
     }
 
     /// Appends a block, and compresses those of the `compressible` values that shrink. It is durable after
@@ -365,6 +354,13 @@ impl Segments {
     }
 
     fn start_segment(&self, writer: &mut Writer) -> io::Result<Arc<Segment>> {
+        let segment = self.create_segment(writer)?;
+        (writer.active, writer.encoder) = (Some(Arc::clone(&segment)), Encoder::default());
+        Ok(segment)
+    }
+
+    /// Seals the active segment, and creates an empty one with the next ID.
+    fn create_segment(&self, writer: &mut Writer) -> io::Result<Arc<Segment>> {
         self.sync_active(writer)?;
         // IDs ascend. The random half keeps an old checkpoint from matching a new file after a restart.
         let id = ((writer.last_id >> 32) + 1) << 32 | (self.directory.fs.nonce() >> 32);
@@ -373,8 +369,7 @@ impl Segments {
         directory.fs.sync_folder(&directory.path)?;
         let segment = Segment::new(id, file, 0, directory);
         self.files.lock().insert(id, Arc::clone(&segment));
-        (writer.last_id, writer.active, writer.encoder) =
-            (id, Some(Arc::clone(&segment)), Encoder::default());
+        (writer.last_id, writer.active) = (id, None);
         Ok(segment)
     }
 
@@ -420,15 +415,20 @@ impl Segments {
         self.remove_where(|segment| Arc::strong_count(segment) == 1)
     }
 
-    /// Deletes the segments that were created since [`Self::open`]. No checkpoint may list them.
+    /// Deletes the segments that were created since [`Self::open`]. No checkpoint may list them, and nothing may be
+    /// appended afterwards.
     #[doc(hidden)]
-    pub fn remove_created(self) -> io::Result<()> {
+    pub fn remove_created(&self) -> io::Result<()> {
         self.remove_where(|segment| !segment.is_inherited)
     }
 
     fn remove_where(&self, matches: impl Fn(&Arc<Segment>) -> bool) -> io::Result<()> {
         let removed: Vec<_> = self.files.lock().extract_if(.., |_, segment| matches(segment)).collect();
         self.check_fault()?;
+        if removed.is_empty() {
+            return Ok(());
+        }
+        self.remove_orphaned_heads_files()?;
         for (id, segment) in removed {
             match self.directory.fs.remove(&self.directory.segment_path(id)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -510,7 +510,7 @@ fn write_block(
     let (stored_heads_len, stored_values_len) = (heads.len() as u32, values.len() as u32);
     let lengths = [stored_heads_len | if offsets.is_some() { COMPRESSED } else { 0 }, stored_values_len];
     let offset = segment.size.load(Ordering::Acquire);
-    let fields = [segment.checksum(offset, lengths, heads), lengths[0], lengths[1]];
+    let fields = [block_checksum(segment.id, offset, lengths, heads), lengths[0], lengths[1]];
     header.copy_from_slice(fields.map(u32::to_le_bytes).as_flattened());
     let offsets = offsets.map(|offsets| CountedOffsets::new(offsets, &segment.directory));
     let extent = Extent { segment, offset, stored_heads_len, stored_values_len, offsets };
@@ -521,7 +521,7 @@ fn write_block(
     Ok(extent)
 }
 
-fn parse_name(name: &str) -> Option<u64> {
-    let id = u64::from_str_radix(name.strip_suffix(SUFFIX)?, 16).ok()?;
-    (name == format!("{id:016x}{SUFFIX}")).then_some(id)
+pub(crate) fn parse_name(name: &str, suffix: &str) -> Option<u64> {
+    let id = u64::from_str_radix(name.strip_suffix(suffix)?, 16).ok()?;
+    (name == format!("{id:016x}{suffix}")).then_some(id)
 }
