@@ -24,6 +24,7 @@ const RAFT_LAYERS: &[&str] = &[
     "transport",
     "lease",
     "resources",
+    "transfer",
     "log",
     "election",
     "replication",
@@ -34,6 +35,7 @@ const RAFT_LAYERS: &[&str] = &[
     "monitor",
     "peer_server",
     "handle",
+    "import_build",
     "import_queue",
     "start",
 ];

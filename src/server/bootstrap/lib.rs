@@ -48,6 +48,7 @@ pub use self::status::report::MemberStatus as Standing;
 #[doc(hidden)]
 pub use self::{
     bootstrapper::Bootstrapper,
+    directory::seed::open_seed,
     flags::BootstrapFlags,
     host::{Host, Simulator},
     offline::directory::OfflineDirectory,

@@ -37,6 +37,7 @@ use crate::repair::report::{Damaged, RepairReport, RepairStatus};
 use crate::requests::admission::Admission;
 use crate::requests::write_check::WriteCheck;
 use crate::timing::Timing;
+use crate::transfer::Transfers;
 use crate::transport::peer::PeerState;
 use crate::transport::peers::Peers;
 use crate::types::StoredMembership;
@@ -73,6 +74,7 @@ pub(crate) struct Parts {
     pub admission: Arc<Admission>,
     pub write_check: WriteCheck,
     pub leases: Arc<LeaseClient>,
+    pub transfers: Arc<Transfers>,
     pub repairs: Arc<RepairReport>,
 }
 

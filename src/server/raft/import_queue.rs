@@ -11,7 +11,7 @@ use crate::handle::Handle;
 use crate::pending::proposals::Proposed;
 
 /// Applying a staged step takes about this many times its size in memory.
-const STAGED_COPIES: u64 = 4;
+pub(crate) const STAGED_COPIES: u64 = 4;
 /// The step may consist of deletes. These estimate the size of one with a short key, as sent and while applied.
 const DELETE_ENCODED_BYTES: u64 = 24;
 const DELETE_MEMORY_BYTES: u64 = 512;

@@ -19,6 +19,7 @@ mod election;
 mod error;
 mod handle;
 mod host;
+mod import_build;
 mod import_queue;
 mod lease;
 mod log;
@@ -36,6 +37,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod transfer;
 mod transport;
 mod types;
 
@@ -43,6 +45,8 @@ pub use self::error::{Error, Fault, StartError};
 pub use self::handle::Handle;
 #[doc(hidden)]
 pub use self::host::{Duplex, PeerStream, Simulator};
+#[doc(hidden)]
+pub use self::import_build::ImportBuilder;
 #[doc(hidden)]
 pub use self::import_queue::ImportQueue;
 pub use self::lease::batch::TimeToLive;
@@ -76,6 +80,8 @@ pub use self::start::start;
 #[doc(hidden)]
 pub use self::start::start_simulated;
 pub use self::timing::Timing;
+#[doc(hidden)]
+pub use self::transfer::TransferOptions;
 #[doc(hidden)]
 pub use self::transport::fuzz::reencode_frames;
 pub use self::transport::message::PREFACE;

@@ -69,6 +69,11 @@ impl Timing {
         self.scaled(600)
     }
 
+    /// How long a build may go without a renewal. It outlasts an importer's retries.
+    pub(crate) fn build_timeout(&self) -> Duration {
+        self.scaled(120)
+    }
+
     /// The limit for transferring leadership to one member, which takes four fsyncs in sequence.
     pub(crate) fn transfer_timeout(&self) -> Duration {
         self.election * 5 / 2

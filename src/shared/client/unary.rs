@@ -95,6 +95,9 @@ unary_requests!("Standby", kvorumpb, {
     Switch(SwitchRequest) -> StandbyStatus, Safe;
     Inspect(InspectRequest) -> InspectResponse, Safe;
     Seal(SealRequest) -> StandbyStatus, Safe;
+    Prepare(PrepareRequest) -> StandbyStatus, Never;
+    Build(BuildRequest) -> StandbyStatus, Safe;
+    Adopt(AdoptRequest) -> StandbyStatus, Safe;
     ExportAuth(ExportAuthRequest) -> Auth, Safe;
 });
 

@@ -200,7 +200,7 @@ impl Follower<'_> {
             }
             let now = Instant::now();
             if pacing.remaining(now).is_zero() {
-                let loaded = self.load_snapshot(&member, head.cluster_id).await;
+                let loaded = self.load_snapshot(&member, head.cluster_id, intent).await;
                 pacing.record(now, Instant::now());
                 return loaded.map(|(import, position)| (import, position, head));
             }
@@ -212,7 +212,14 @@ impl Follower<'_> {
     /// Returns whether another follower is still loading the snapshot.
     async fn is_loading(&self, earlier: &StandbyStatus) -> Result<bool, Stop> {
         sleep(POLL_INTERVAL).await;
-        let progress = |standby: &StandbyStatus| (standby.phase, standby.session, standby.loaded_records);
+        let progress = |standby: &StandbyStatus| {
+            (
+                standby.phase,
+                standby.session,
+                standby.loaded_records,
+                standby.build.map(|build| (build.id, build.beat)),
+            )
+        };
         Ok(progress(&load::status(&self.migration.target).await?) != progress(earlier))
     }
 
@@ -244,14 +251,26 @@ impl Follower<'_> {
         sleep(delay).await;
     }
 
-    async fn load_snapshot(&self, member: &Client, cluster_id: u64) -> Result<(Import, Position), Stop> {
+    async fn load_snapshot(
+        &self,
+        member: &Client,
+        cluster_id: u64,
+        intent: Intent,
+    ) -> Result<(Import, Position), Stop> {
         let Migration { target, scratch_dir, .. } = self.migration;
         let file = source::download(member, scratch_dir, self.enter(MigrationPhase::Downloading)).await?;
         let protection = Protection::of(member).await?;
         let allow_reads = self.options.allow_reads || !protection.has_users;
         let seal = self.choose_seal(member, protection).await?;
         let (source, path) = (&format!("{SOURCE_PREFIX}{cluster_id:x}"), &file.path());
-        let snapshot = Snapshot { source, path, checksum: Checksum::Ignore, allow_reads, seal };
+        let snapshot = Snapshot {
+            source,
+            path,
+            checksum: Checksum::Ignore,
+            allow_reads,
+            seal,
+            keeps_copy: intent != Intent::Restart,
+        };
         let (import, summary) = Import::load(target, snapshot, self.enter(MigrationPhase::Loading)).await?;
         self.report.send_modify(|status| status.snapshots += 1);
         if self.options.standby

@@ -15,4 +15,5 @@
 pub(crate) mod identity;
 pub mod ids;
 pub(crate) mod ownership;
+pub(crate) mod seed;
 pub(crate) mod store;

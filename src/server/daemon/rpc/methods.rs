@@ -202,6 +202,9 @@ service! {
     Unary "Switch" switch(kvorumpb::SwitchRequest) -> StandbyStatus, action;
     Unary "Inspect" inspect(kvorumpb::InspectRequest) -> kvorumpb::InspectResponse, read;
     Unary "Seal" seal(kvorumpb::SealRequest) -> StandbyStatus, action;
+    Unary "Prepare" prepare(kvorumpb::PrepareRequest) -> StandbyStatus, action;
+    Unary "Build" build(kvorumpb::BuildRequest) -> StandbyStatus, action;
+    Unary "Adopt" adopt(kvorumpb::AdoptRequest) -> StandbyStatus, action;
     Unary "ExportAuth" export_auth(kvorumpb::ExportAuthRequest) -> kvorumpb::Auth, read;
 }
 

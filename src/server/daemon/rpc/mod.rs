@@ -242,6 +242,7 @@ impl Services {
             headers: self.headers(),
             consensus: self.consensus(),
             queue: ImportQueue::new(self.handle.clone()),
+            builder: kvorum_raft::ImportBuilder::new(self.handle.clone()),
             forwarder,
             reads,
             quota_bytes: u64::try_from(self.limits.quota_bytes).ok(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kvorum_core::reason::ReasonCode;
 use kvorum_core::types::LeaseId;
 use kvorum_proto::{etcdserverpb, kvorumpb as pb};
-use kvorum_raft::{Error, ImportQueue};
+use kvorum_raft::{Error, ImportBuilder, ImportQueue};
 use kvorum_state::apply::{Command, Outcome, Rejection};
 use kvorum_state::auth::AuthImage;
 use kvorum_state::lease::Lease;
@@ -27,6 +27,7 @@ pub(super) struct Standby {
     pub(super) headers: Headers,
     pub(super) consensus: Consensus,
     pub(super) queue: ImportQueue,
+    pub(super) builder: ImportBuilder,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) reads: Arc<Reads>,
     pub(super) quota_bytes: Option<u64>,
@@ -71,6 +72,19 @@ steps! {
     stage(StageRequest) -> Stage {}
     switch(SwitchRequest) -> Switch {}
     seal(SealRequest) -> Seal {}
+    prepare(PrepareRequest) -> Prepare {}
+}
+
+impl Guarded for pb::BuildRequest {
+    fn needs_operator(&self) -> bool {
+        true
+    }
+}
+
+impl Guarded for pb::AdoptRequest {
+    fn needs_operator(&self) -> bool {
+        true
+    }
 }
 
 impl Guarded for pb::InspectRequest {
@@ -105,6 +119,27 @@ impl Standby {
                 pb::StandbyStatus { phase: phase.into(), ..self.describe(Import::default()) }
             }
         })
+    }
+
+    pub(super) async fn build(
+        self: Arc<Self>,
+        call: Call<pb::BuildRequest>,
+    ) -> Result<pb::StandbyStatus, Status> {
+        self.builder.push(call.message).await.map_err(|error| to_status(error, false))?;
+        Ok(self.describe(self.headers.state.import().unwrap_or_default()))
+    }
+
+    pub(super) async fn adopt(
+        self: Arc<Self>,
+        call: Call<pb::AdoptRequest>,
+    ) -> Result<pb::StandbyStatus, Status> {
+        let finished = self.builder.finish(call.message).await;
+        let import = self.headers.state.import().unwrap_or_default();
+        match finished {
+            Ok(Some(adoption)) => self.propose(&call.caller, Step(Request::Adopt(adoption))).await,
+            Err(error) if !import.has_adopted(call.message.build) => Err(to_status(error, false)),
+            _ => Ok(self.describe(import)),
+        }
     }
 
     pub(super) async fn inspect(
@@ -236,6 +271,12 @@ impl Standby {
             max_request_bytes: self.settings.max_message_bytes,
             missing_leases: import.missing_leases,
             feature_level: Some(self.headers.state.feature_level().0),
+            build: import.build.map(|build| pb::BuildStatus {
+                id: build.id,
+                beat: build.beat,
+                records: self.builder.records(build.id),
+            }),
+            adopted_build: import.adopted.map_or(0, |adopted| adopted.build),
             seal: import.seal.map_or(pb::SealKind::None, Seal::kind).into(),
             switch: import.switch.map(|switch| switch.describe(&self.headers.state.auth())),
         }

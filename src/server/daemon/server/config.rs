@@ -68,6 +68,10 @@ pub struct Config {
     pub strict_peer_urls: bool,
     #[doc(hidden)]
     pub scrub_bytes_per_second: u64,
+    #[doc(hidden)]
+    pub transfer_bytes_per_second: u64,
+    #[doc(hidden)]
+    pub seed_dir: Option<PathBuf>,
     /// `--kvorum-standby`
     pub standby: bool,
     /// `--kvorum-source-endpoints` and its credentials.
@@ -382,6 +386,8 @@ fn build(settings: &Settings) -> Result<Config, String> {
         managed_membership: settings.bool("kvorum-managed-membership"),
         strict_peer_urls: settings.bool("kvorum-strict-peer-urls"),
         scrub_bytes_per_second: settings.uint("kvorum-scrub-bytes-per-second"),
+        transfer_bytes_per_second: settings.uint("kvorum-transfer-bytes-per-second"),
+        seed_dir: Some(settings.text("kvorum-seed-dir")).filter(|dir| !dir.is_empty()).map(PathBuf::from),
         standby: settings.bool("kvorum-standby"),
         migration_source: SourceConfig::read(settings)?,
         hold_when_refused: settings.bool("kvorum-hold-when-refused"),

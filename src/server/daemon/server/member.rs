@@ -67,6 +67,8 @@ impl Member {
         let (snap_path, keep) = (data.snap(), config.max_snapshots.unwrap_or(0));
         let checkpoints =
             load(move || Checkpoints::open(&snap_path, keep)).await?.map_err(Error::Checkpoints)?;
+        let (seed_dir, own) = (config.seed_dir.clone(), identity.clone());
+        let seed = load(move || bootstrap::open_seed(&seed_dir?, &own)).await?;
         let applier = Applier::new();
         let state = applier.state();
         if config.standby {
@@ -113,6 +115,7 @@ impl Member {
             peer_urls: config.advertise_peer.iter().map(ToString::to_string).collect(),
             strict_peer_urls: config.strict_peer_urls,
             scrub_bytes_per_second: config.scrub_bytes_per_second,
+            transfer: raft::TransferOptions { bytes_per_second: config.transfer_bytes_per_second, seed },
             names: names_of_peers(config),
             tls: tls.clone(),
             metrics: metrics.clone(),

@@ -4,6 +4,7 @@
 //! writes it on another thread, and openraft then purges the log before it. The newest checkpoint and the log always
 //! hold every committed entry that this member has stored.
 
+pub(crate) mod builds;
 pub(crate) mod checkpoint;
 pub(crate) mod reclaim;
 pub(crate) mod replay;

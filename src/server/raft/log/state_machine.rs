@@ -6,6 +6,10 @@
 //!
 //! An entry waits if it needs a damaged value, or if values pile up in memory on a member that has stepped aside. The
 //! member keeps voting and appending meanwhile.
+//!
+//! An entry that adopts a build waits until its files have been fetched. If the peers have released them, the member
+//! fetches a peer's later state. openraft ignores a snapshot of entries that are already committed, so the state machine
+//! installs that state itself, when the log has reached it.
 
 use std::io;
 use std::mem;
@@ -17,9 +21,9 @@ use futures::{Stream, StreamExt};
 use kvorum_core::membership::Member;
 use kvorum_core::types::{LogIndex, MemberId, Revision, Term};
 use kvorum_state::apply::{Applier, Checkpoint, Envelope, Outcome, ProposalId, Rejection, State};
-use kvorum_state::engine::REPAIR_FEATURE_LEVEL;
+use kvorum_state::engine::{REPAIR_FEATURE_LEVEL, Received};
 use kvorum_state::mvcc::Event;
-use kvorum_state::standby::{Import, Phase};
+use kvorum_state::standby::{BuildId, Import, Phase};
 use kvorum_storage::compression::Unpacked;
 use kvorum_storage::wal;
 use kvorum_telemetry::metrics::{Metrics, Timings};
@@ -45,6 +49,7 @@ use crate::resources::capacity::Capacity;
 use crate::resources::engine::AsyncEngine;
 use crate::resources::flush::Flusher;
 use crate::resources::wal_pressure::WalPressure;
+use crate::transfer::Transfers;
 use crate::types::{
     Entry, LogId, Membership, Proposal, SnapshotMeta, StoredMembership, TypeConfig, client_index,
 };
@@ -74,6 +79,7 @@ pub(crate) struct ApplyContext {
     pub levels: LevelStore,
     pub state: State,
     pub engine: AsyncEngine,
+    pub transfers: Arc<Transfers>,
     pub leader_commit: LeaderCommit,
     pub applied: Arc<AppliedIndex>,
     pub applied_membership: watch::Sender<StoredMembership>,
@@ -103,6 +109,8 @@ pub(crate) struct StateMachine {
     is_replaying: bool,
     /// The feature level allows damaged values to be repaired.
     repairs_damage: bool,
+    /// A fetched state that includes the next entries. Nothing is applied until its last one arrives.
+    ahead: Option<(SnapshotMeta, Box<Received>)>,
     responses: Vec<(u64, Response)>,
     context: Arc<ApplyContext>,
 }
@@ -225,6 +233,7 @@ impl StateMachine {
             snapshot_count,
             is_replaying: true,
             repairs_damage: false,
+            ahead: None,
             responses: Vec::new(),
             context,
         };
@@ -247,7 +256,11 @@ impl StateMachine {
     /// Pauses before an entry is tried again. Fails with `WouldBlock` during the replay.
     async fn pause(&self, reason: ApplyWait) -> io::Result<()> {
         if self.is_replaying {
-            let needs = if reason == ApplyWait::Repair { "a damaged value" } else { "free disk space" };
+            let needs = match reason {
+                ApplyWait::Repair => "a damaged value",
+                ApplyWait::Space => "free disk space",
+                ApplyWait::Files => "the files of an import",
+            };
             return Err(io::Error::new(io::ErrorKind::WouldBlock, format!("an entry needs {needs}")));
         }
         self.context.fitness.update(|fitness| fitness.apply_wait = Some(reason));
@@ -257,6 +270,49 @@ impl StateMachine {
 
     fn resume(&self) {
         self.context.fitness.update(|fitness| fitness.apply_wait = None);
+    }
+
+    /// Gives the applier the files for the entry at `index`, or else sets [`Self::ahead`].
+    async fn obtain_build(&mut self, build: &BuildId, index: LogIndex) -> io::Result<()> {
+        self.end_batch();
+        let (context, mut last_error) = (Arc::clone(&self.context), String::new());
+        loop {
+            if let Some(files) = context.engine.claim_build(build, index) {
+                self.worker()?.applier.provide_files(files);
+                return Ok(());
+            }
+            self.pause(ApplyWait::Files).await?;
+            match context.stop.run_until_cancelled(context.transfers.fetch_build(build, index)).await {
+                Some(Ok(Some(state))) => {
+                    let (last, last_membership) = codec::get_checkpoint_meta(state.meta.clone().into())?;
+                    tracing::info!(
+                        index = last.index + 1,
+                        "fetched a later state in place of an import's files"
+                    );
+                    self.ahead = Some((SnapshotMeta { last_log_id: Some(last), last_membership }, state));
+                    return Ok(());
+                }
+                Some(Err(error)) => {
+                    if mem::replace(&mut last_error, error.to_string()) != last_error {
+                        tracing::warn!(%error, "cannot fetch the files of an import yet");
+                    }
+                    context.stop.run_until_cancelled(sleep(context.transfers.dialer.timing.election)).await;
+                }
+                Some(Ok(None)) => tracing::info!(build = build.id, "fetched the files of an import"),
+                None => {}
+            }
+        }
+    }
+
+    /// Installs the fetched state if it ends with this entry.
+    async fn catch_up(&mut self, entry: LogId) -> io::Result<()> {
+        match self.ahead.take_if(|(meta, _)| meta.last_log_id <= Some(entry)) {
+            Some((meta, state)) if meta.last_log_id == Some(entry) => {
+                self.install_snapshot(&meta, SnapshotData::Received(state)).await
+            }
+            Some(_) => Err(io::Error::other(format!("a peer's state is not part of the log up to {entry}"))),
+            None => Ok(()),
+        }
     }
 
     /// Applies an entry on another thread, once the values that it needs can be read.
@@ -317,9 +373,13 @@ impl StateMachine {
         let new_term = self.last.is_some_and(|last| last.leader_id.term.0 < term);
         self.since_checkpoint.entries += 1;
         match entry.payload {
+            _ if self.ahead.is_some() => {}
             EntryPayload::Blank => self.worker()?.applier.apply_blank(LogIndex(index + 1), Term(term)),
             EntryPayload::Normal(proposal) => self.apply_proposal(term, index, &proposal).await?,
             EntryPayload::Membership(membership) => self.apply_membership(&entry.log_id, membership)?,
+        }
+        if self.ahead.is_some() {
+            return Box::pin(self.catch_up(entry.log_id)).await;
         }
         self.last = Some(entry.log_id);
         if new_term {
@@ -339,6 +399,12 @@ impl StateMachine {
         // Memory and the time to replay the log depend on the plain size.
         self.count_bytes(wal::stored_bytes(1 + encoded.data().len()));
         let (id, term, index) = (envelope.id, Term(term), LogIndex(index + 1));
+        if let Some(build) = self.worker()?.applier.needed_build(&envelope.command) {
+            Box::pin(self.obtain_build(&build, index)).await?;
+            if self.ahead.is_some() {
+                return Ok(());
+            }
+        }
         let outcome = if self.worker()?.may_block(&envelope) {
             // A small entry can copy a large value.
             self.unflushed_bytes = self.unflushed_bytes.max(FLUSH_BYTES);
@@ -528,6 +594,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let restored = self.restore(snapshot).await;
         installing.set(0);
         restored?;
+        self.ahead = None;
+        self.resume();
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.since_checkpoint.restart();

@@ -10,6 +10,8 @@ use tokio::sync::watch;
 pub(crate) enum ApplyWait {
     Repair,
     Space,
+    /// It adopts files that this member lacks.
+    Files,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub(crate) struct Fitness {
 
 impl Fitness {
     pub(crate) fn is_fit(&self) -> bool {
-        !self.is_damaged && !self.has_stepped_aside
+        !self.is_damaged && !self.has_stepped_aside && self.apply_wait != Some(ApplyWait::Files)
     }
 }
 

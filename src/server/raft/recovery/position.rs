@@ -88,6 +88,11 @@ impl RaftFiles {
         }
         if problems.is_empty() {
             let revision = super::stopped::revision_after_last_entry(self);
+            if let Some(error) =
+                revision.as_ref().err().filter(|error| super::stopped::MissingFiles::caused(error))
+            {
+                return Position { checksum: error.to_string(), ..stored.position() };
+            }
             let revision =
                 revision.inspect_err(|error| tracing::warn!(%error, "failed to compute the revision")).ok();
             return Position { checksum: CHECKSUM_OK.to_owned(), revision, ..stored.position() };

@@ -22,6 +22,20 @@ use crate::types::Payload;
 const BATCH_ENTRIES: u64 = 1024;
 const BATCH_BYTES: usize = 8 << 20;
 
+/// Without its peers, such a member can never apply its log.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "entry {0} adopts the files of a restore or migration, and this member lacks them; use another member, or repeat \
+     the import into a new cluster"
+)]
+pub(super) struct MissingFiles(LogIndex);
+
+impl MissingFiles {
+    pub(super) fn caused(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<Self>())
+    }
+}
+
 /// The newest checkpoint of a stopped member and the log that continues it.
 pub struct StoppedLog {
     checkpoints: Checkpoints,
@@ -75,8 +89,14 @@ impl StoppedLog {
                         applier.apply_membership(index, term, members(&membership))
                     }
                     Payload::Normal(proposal) => {
-                        let applied =
-                            applier.apply(index, term, codec::decode_envelope(&proposal)?, &|| false);
+                        let envelope = codec::decode_envelope(&proposal)?;
+                        if let Some(build) = applier.needed_build(&envelope.command) {
+                            let files = engine::load_build(&self.checkpoints, &build)?;
+                            applier.provide_files(files.ok_or_else(|| {
+                                io::Error::new(io::ErrorKind::InvalidData, MissingFiles(index))
+                            })?);
+                        }
+                        let applied = applier.apply(index, term, envelope, &|| false);
                         if matches!(applied.outcome, Err(Rejection::Storage)) {
                             return Err(codec::invalid_data(format!(
                                 "cannot read a value for entry {index}"

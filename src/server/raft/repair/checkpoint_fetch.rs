@@ -7,20 +7,21 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kvorum_core::flags::HostUrl;
 use kvorum_core::membership::Member;
 use kvorum_core::types::MemberId;
-use kvorum_state::engine::{replace_checkpoint, salvage_members};
+use kvorum_state::engine::{Replacement, salvage_members};
 use kvorum_storage::Checkpoints;
 use kvorum_storage::wal::{Record, Wal};
 
 use crate::codec;
 use crate::log::checkpoint::position;
 use crate::log::store::write;
-use crate::transport::dial::{Connection, Dialer};
+use crate::transfer::{receive_with, report};
+use crate::transport::dial::Dialer;
 use crate::transport::message::{ANY_MEMBER, Link};
-use crate::transport::pieces::{receive_head, receive_pieces};
+use crate::transport::part_link::PartLink;
 use crate::transport::repair_message::RepairRequest;
 use crate::types::LogId;
 
@@ -106,13 +107,12 @@ impl Fetch {
 
     /// `newest` is the index of the newest checkpoint file, which the new one must not precede.
     async fn fetch_from(&self, id: MemberId, url: &HostUrl, newest: u64) -> io::Result<()> {
-        let Connection { mut reader, mut writer, .. } =
-            self.dialer.dial_unlisted(id, Link::Repair, url).await?;
-        let (mut out, silence) = (BytesMut::new(), self.dialer.timing.bulk_link_timeout());
-        RepairRequest { whole_state: true, ..RepairRequest::default() }.put(&mut out);
-        writer.send(&mut out).await?;
-        let (_, meta) = receive_head(&mut reader, silence).await?;
-        let (last, _) = codec::get_checkpoint_meta(meta.clone())?;
+        let (host, request) =
+            (&self.dialer.host, RepairRequest { whole_state: true, ..RepairRequest::default() });
+        let connection = self.dialer.dial_unlisted(id, Link::Repair, url).await?;
+        let mut link = PartLink::request(host, self.dialer.timing, connection, &request).await?;
+        let offer = link.receive_offer(true).await?;
+        let (last, _) = codec::get_checkpoint_meta(offer.meta.clone())?;
         let fit = fit(last, self.purged, &self.wal.terms(), self.wal.bounds().1);
         if fit == Fit::PeerIsBehind || last.index < newest {
             return Err(io::Error::other(format!("the peer has applied only entry {}", last.index + 1)));
@@ -122,9 +122,12 @@ impl Fetch {
         }
         tracing::info!(%url, index = last.index + 1, "fetching the state from a peer");
         let checkpoints = self.checkpoints.clone();
-        let store =
-            move |input: &mut dyn io::Read| replace_checkpoint(&checkpoints, position(&last), &meta, input);
-        receive_pieces(&self.dialer.host, &mut reader, silence, store).await?
+        let (replacement, receiver) =
+            host.spawn_blocking(move || Replacement::begin(&checkpoints, offer)).await??;
+        let received =
+            receive_with(&mut link, receiver).await.map(|state| *state.expect("a state was offered"));
+        report(link, &received, Bytes::new()).await;
+        host.spawn_blocking(move || replacement.finish(position(&last), received)).await?
     }
 }
 

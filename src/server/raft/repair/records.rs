@@ -81,7 +81,7 @@ impl Source {
         let record = |id: &RecordId| Record { revision: id.0.0, subrevision: id.1, body: Bytes::new() };
         let ((history, import_session), mut out) = (history_of(&dialer.state), BytesMut::new());
         let records = wanted.iter().map(record).collect();
-        RepairRequest { whole_state: false, history, import_session, records }.put(&mut out);
+        RepairRequest { history, import_session, records, ..RepairRequest::default() }.put(&mut out);
         let limit = dialer.timing.bulk_link_timeout();
         timeout(limit, writer.send(&mut out)).await??;
         RecordsReply::get(reader.next_unless_silent(limit).await?)

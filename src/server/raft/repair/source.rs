@@ -1,21 +1,23 @@
-//! Serves a damaged peer: records by their revision, or the whole applied state. Any member does, leader or not.
+//! Serves the repair link: records by their revision, the whole applied state, or the files of a build. Any member does,
+//! leader or not.
 
 use std::io;
+use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kvorum_core::types::Revision;
 use kvorum_state::apply::State;
+use kvorum_state::engine::Sender;
 use kvorum_state::mvcc::RecordId;
-use kvorum_storage::checkpoint_stream;
 use tokio::time::timeout;
 
 use crate::codec::{self, invalid_data};
 use crate::host::Host;
 use crate::log::{Raft, current_state};
-use crate::node::vote::LatestVote;
 use crate::timing::Timing;
+use crate::transfer::Transfers;
 use crate::transport::frame::{FrameReader, FrameWriter};
-use crate::transport::pieces::PieceSender;
+use crate::transport::part_link::PartLink;
 use crate::transport::repair_message::{Record, RecordsReply, RepairRequest};
 
 /// A request is for one chunk, which is far below both limits.
@@ -26,7 +28,7 @@ pub(crate) struct RepairSource {
     pub timing: Timing,
     pub raft: Raft,
     pub state: State,
-    pub latest_vote: LatestVote,
+    pub transfers: Arc<Transfers>,
     pub host: Host,
 }
 
@@ -35,7 +37,13 @@ impl RepairSource {
         loop {
             let request = RepairRequest::get(reader.next_unless_silent(self.timing.store_timeout()).await?)?;
             if request.whole_state {
-                return self.send_state(&mut writer).await;
+                return self.send_state(self.transfers.link(reader, writer), request.applied_min).await;
+            }
+            if let Some(build) = request.build {
+                return self.transfers.send_build(self.transfers.link(reader, writer), build).await;
+            }
+            if request.offers_build {
+                return self.transfers.accept(self.transfers.link(reader, writer), false).await.map(drop);
             }
             let (state, mut out) = (self.state.clone(), BytesMut::new());
             self.host.spawn_blocking(move || read_records(&state, &request)).await??.put(&mut out);
@@ -43,20 +51,18 @@ impl RepairSource {
         }
     }
 
-    async fn send_state(&self, writer: &mut FrameWriter) -> io::Result<()> {
+    async fn send_state(&self, link: PartLink, applied_min: u64) -> io::Result<()> {
+        if self.state.applied().0.0 < applied_min {
+            return Err(io::Error::other(format!("this member has not applied entry {applied_min}")));
+        }
         let mut current = timeout(self.timing.link_timeout(), current_state(&self.raft)).await??;
-        let (Some(state), Some(last), Some(vote)) =
-            (current.frozen.take(), current.last, self.latest_vote.get())
-        else {
+        let (Some(state), Some(last)) = (current.frozen.take(), current.last) else {
             return Err(io::Error::other("this member has applied no entry"));
         };
         let meta = codec::checkpoint_meta(&last, &current.membership);
-        tracing::info!(index = last.index + 1, "sending the state to a damaged member");
-        let sender = PieceSender { host: &self.host, timing: &self.timing, writer, has_pings: true };
-        let head = bytes::Bytes::copy_from_slice(&meta);
-        sender
-            .send(vote, head, move |out| checkpoint_stream::write(out, &meta, |out| state.write_to(out)))
-            .await
+        tracing::info!(index = last.index + 1, "sending the state to a member that lacks data");
+        let sender = self.host.spawn_blocking(move || Sender::of_state(&state, meta.into(), Bytes::new()));
+        self.transfers.send(link, sender.await??).await.map(drop)
     }
 }
 

@@ -1,18 +1,19 @@
 //! The snapshot link, which sends one checkpoint and its values to a member that is too far behind. Each snapshot has
 //! its own connection, so nothing waits behind it.
 //!
-//! Either side may wait long for its disk. From [`PING_LEVEL`] on, the sender then sends empty pieces and the receiver
-//! sends pongs, so that both can distinguish a slow peer from a dead link.
+//! From feature level 3, a snapshot is a [transfer](crate::transfer). Below it, it is one stream of all values. From
+//! [`PING_LEVEL`] on, that stream's sender sends empty pieces and its receiver sends pongs while they wait for their
+//! disks, so that both can distinguish a slow peer from a dead link.
 
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kvorum_core::clock::WallClock;
 use kvorum_core::feature::MemberLevels;
-use kvorum_state::engine::{Saved, is_disk_full};
+use kvorum_state::engine::{Offer, Part, Received, Saved, Sender, is_disk_full};
 use kvorum_telemetry::metrics::SnapshotMetrics;
 use tokio::time::{sleep, timeout};
 
@@ -24,11 +25,13 @@ use crate::node::levels::LevelStore;
 use crate::resources::engine::AsyncEngine;
 use crate::resources::wal_pressure::WalPressure;
 use crate::timing::Timing;
+use crate::transfer::{Transfers, report};
 use crate::transport::dial::{Connection, Dialer};
-use crate::transport::frame::{FrameReader, FrameWriter};
+use crate::transport::frame::{Frame, FrameReader, FrameWriter};
 use crate::transport::message::{Link, PING_LEVEL, Reply};
+use crate::transport::part_link::{PartLink, get_part};
 use crate::transport::peer::Peer;
-use crate::transport::pieces::{PieceSender, receive_head, receive_pieces};
+use crate::transport::pieces::{PieceSender, get_head, receive_pieces};
 use crate::types::{SnapshotMeta, Vote};
 
 pub(crate) struct SnapshotSender {
@@ -36,6 +39,7 @@ pub(crate) struct SnapshotSender {
     pub dialer: Arc<Dialer>,
     pub levels: LevelStore,
     pub engine: AsyncEngine,
+    pub transfers: Arc<Transfers>,
     pub wal_pressure: Arc<WalPressure>,
     pub host: Host,
 }
@@ -49,6 +53,19 @@ impl SnapshotSender {
         let has_pings = self.levels.get().stored >= PING_LEVEL;
         let Connection { mut reader, mut writer, .. } = self.dialer.dial(peer, Link::Snapshot).await?;
         tracing::info!(peer = %peer.id, index = saved.file.position.index + 1, bytes = saved.size_bytes(), "sending snapshot");
+        if saved.transferable().is_some() {
+            let link = self.transfers.link(reader, writer);
+            let sender = self.host.spawn_blocking(move || {
+                Sender::of_state(
+                    saved.transferable().expect("checked above"),
+                    saved.file.meta.clone(),
+                    codec::vote_bytes(&vote),
+                )
+            });
+            let vote = codec::get_vote(&mut self.transfers.send(link, sender.await??).await?)?;
+            transfer.done();
+            return Ok(vote);
+        }
         let silence = if has_pings { self.timing.bulk_link_timeout() } else { Duration::MAX };
         let mut response = pin!(read_response(&mut reader, silence));
         let sender = PieceSender { host: &self.host, timing: &self.timing, writer: &mut writer, has_pings };
@@ -80,6 +97,7 @@ pub(crate) struct SnapshotReceiver {
     pub timing: Timing,
     pub raft: Raft,
     pub engine: AsyncEngine,
+    pub transfers: Arc<Transfers>,
     pub wall_clock: WallClock,
     pub host: Host,
 }
@@ -90,15 +108,28 @@ impl SnapshotReceiver {
         &self,
         metrics: &SnapshotMetrics,
         sender_levels: MemberLevels,
-        reader: FrameReader,
+        mut reader: FrameReader,
         mut writer: FrameWriter,
     ) -> io::Result<()> {
         let transfer = metrics.begin();
         let has_pings = sender_levels.stored >= PING_LEVEL;
         let silence = if has_pings { self.timing.bulk_link_timeout() } else { self.timing.store_timeout() };
+        let first = reader.next_unless_silent(silence).await?;
+        // A transfer begins with pings if its offer takes long.
+        let part = get_part(&first).ok();
+        if part.is_some() || first.is_ping() {
+            let mut link = self.transfers.link(reader, writer);
+            let offer = match part {
+                Some(Part::Offer(offer)) => offer,
+                _ => link.receive_offer(true).await?,
+            };
+            let vote = self.install_transfer(&mut link, offer).await;
+            report(link, &vote, vote.as_ref().map(codec::vote_bytes).unwrap_or_default()).await;
+            return vote.map(|_| transfer.done());
+        }
         // This keeps the rest of a pong that was being sent when the install finished.
         let mut out = BytesMut::new();
-        let mut install = pin!(self.install(reader, silence));
+        let mut install = pin!(self.install_stream(first, reader, silence));
         let vote = tokio::select! {
             vote = &mut install => vote?,
             // The install may still succeed after the sender has gone.
@@ -117,14 +148,38 @@ impl SnapshotReceiver {
         }
     }
 
+    async fn install_transfer(&self, link: &mut PartLink, offer: Offer) -> io::Result<Vote> {
+        let (vote, meta) = (codec::get_vote(&mut offer.vote.clone())?, offer.meta.clone());
+        let store = async {
+            let state = self.transfers.receive(link, offer).await?;
+            state.map(|state| *state).ok_or_else(|| invalid_data("the snapshot has no state".into()))
+        };
+        self.install(vote, meta, store).await
+    }
+
+    async fn install_stream(
+        &self,
+        head: Frame,
+        mut reader: FrameReader,
+        silence: Duration,
+    ) -> io::Result<Vote> {
+        let ((vote, meta), engine) = (get_head(head)?, self.engine.clone());
+        let store = async {
+            receive_pieces(&self.host, &mut reader, silence, move |input| engine.receive(input)).await?
+        };
+        self.install(vote, meta, store).await
+    }
+
     /// Returns this member's vote after the install.
-    async fn install(&self, mut reader: FrameReader, silence: Duration) -> io::Result<Vote> {
-        let (vote, meta) = receive_head(&mut reader, silence).await?;
+    async fn install(
+        &self,
+        vote: Vote,
+        meta: Bytes,
+        store: impl Future<Output = io::Result<Received>>,
+    ) -> io::Result<Vote> {
         let (last, last_membership) = codec::get_checkpoint_meta(meta.clone())?;
         tracing::info!(index = last.index + 1, "receiving snapshot");
-        let engine = self.engine.clone();
-        let stored =
-            receive_pieces(&self.host, &mut reader, silence, move |input| engine.receive(input)).await?;
+        let stored = store.await;
         if let Err(error) = &stored {
             tracing::warn!(%error, "cannot store the snapshot");
             if is_disk_full(error) {

@@ -155,6 +155,12 @@ impl IndexMemory {
         below_ceiling.max((self.ceiling() / 16).saturating_sub(history_bytes))
     }
 
+    /// Fails unless an index of this size fits beside the current one, and stays below the alarm after it.
+    pub(crate) fn admit_replacement(&self, bytes: u64) -> Result<(), Error> {
+        let allowed = self.alarm_bytes.min(self.available.saturating_sub(self.bytes));
+        if bytes <= allowed { Ok(()) } else { Err(Error::MemoryExceeded { used: bytes, allowed }) }
+    }
+
     /// Fails if the index has reached its ceiling.
     pub(crate) fn require_headroom(&self) -> Result<(), Error> {
         match self.counted_bytes() < self.ceiling() {

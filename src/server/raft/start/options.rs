@@ -17,6 +17,7 @@ use crate::node::levels::FeatureLevels;
 use crate::node::lineage::Lineage;
 use crate::resources::capacity::Resources;
 use crate::timing::Timing;
+use crate::transfer::TransferOptions;
 use crate::transport::resolver::Names;
 use crate::types::APPEND_ENTRIES_MAX;
 
@@ -56,6 +57,8 @@ pub struct Start {
     /// The rate at which the files are verified. 0 turns that off.
     #[doc(hidden)]
     pub scrub_bytes_per_second: u64,
+    #[doc(hidden)]
+    pub transfer: TransferOptions,
     pub names: Names,
     /// Secures connections to `https` and `unixs` peers.
     pub tls: kvorum_tls::Connector,

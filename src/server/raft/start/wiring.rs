@@ -33,6 +33,7 @@ use crate::lease::batch::{LeaseClient, QueryQueue};
 use crate::lease::leader::LeaseLeader;
 use crate::lease::timers::LeaseTimers;
 use crate::log::Raft;
+use crate::log::builds::BuildCleanup;
 use crate::log::reclaim::Reclaimer;
 use crate::log::replay::replay;
 use crate::log::retention::Retention;
@@ -77,6 +78,7 @@ use crate::resources::flow_control::{FlowControl, Window};
 use crate::resources::flush::Flusher;
 use crate::resources::wal_pressure::WalPressure;
 use crate::timing::Timing;
+use crate::transfer::Transfers;
 use crate::transport::accept::Acceptor;
 use crate::transport::control::ControlContext;
 use crate::transport::dial::{Dialer, Identity};
@@ -198,6 +200,7 @@ pub(crate) struct Builder {
     identity: Identity,
     dialer: Arc<Dialer>,
     peers: Arc<Peers>,
+    transfers: Arc<Transfers>,
 
     state: State,
     applied_membership: watch::Sender<StoredMembership>,
@@ -235,6 +238,13 @@ impl Builder {
             state: state.clone(),
             proposals: proposals.clone(),
         };
+        let peers = Arc::new(Peers::new(me, control, forward, tasks.clone(), metrics.clone()));
+        let transfers = Transfers {
+            options: start.transfer.clone(),
+            engine: engine.clone(),
+            dialer: dialer.clone(),
+            peers: peers.clone(),
+        };
         Self {
             me,
             timing,
@@ -256,7 +266,8 @@ impl Builder {
                 state.clone(),
                 metrics.clone(),
             )),
-            peers: Arc::new(Peers::new(me, control, forward, tasks.clone(), metrics.clone())),
+            peers,
+            transfers: Arc::new(transfers),
             applied_membership: watch::Sender::default(),
             wal: start.wal.clone(),
             checkpoints: start.checkpoints.clone(),
@@ -280,6 +291,7 @@ impl Builder {
     fn apply_context(&self) -> ApplyContext {
         ApplyContext {
             me: self.me,
+            transfers: self.transfers.clone(),
             wal_budget: self.wal.budget_bytes(),
             levels: self.identity.levels.clone(),
             state: self.state.clone(),
@@ -317,6 +329,7 @@ impl Builder {
                 lag_policy,
             }),
             snapshots: SnapshotSender {
+                transfers: self.transfers.clone(),
                 timing: self.timing,
                 dialer: self.dialer.clone(),
                 levels: self.identity.levels.clone(),
@@ -344,6 +357,7 @@ impl Builder {
         let admission = Arc::new(self.admission(&raft, &negotiation));
         let leases = Arc::new(self.lease_client());
         Parts {
+            transfers: self.transfers.clone(),
             write_check: WriteCheck::default(),
             timing: self.timing,
             max_request_bytes: self.max_request_bytes,
@@ -577,6 +591,7 @@ impl Builder {
             applied_membership: self.applied_membership.clone(),
             follower,
             snapshots: SnapshotReceiver {
+                transfers: self.transfers.clone(),
                 timing: self.timing,
                 raft: raft.clone(),
                 engine: self.engine.clone(),
@@ -592,7 +607,7 @@ impl Builder {
                 timing: self.timing,
                 raft: raft.clone(),
                 state: self.state.clone(),
-                latest_vote: self.votes.latest.clone(),
+                transfers: self.transfers.clone(),
                 host: self.tasks.host.clone(),
             },
             control,
@@ -688,6 +703,16 @@ impl Builder {
             pressure: self.wal_pressure.clone(),
             host: self.tasks.host.clone(),
         });
+        let cleanup = BuildCleanup {
+            timing: self.timing,
+            raft: parts.raft.clone(),
+            status: self.status.clone(),
+            state: self.state.clone(),
+            engine: self.engine.clone(),
+            wal: self.wal.clone(),
+            proposals: self.proposals.clone(),
+        };
+        self.tasks.spawn(cleanup.run());
         self.tasks.spawn(self.flusher.clone().run(self.exit.clone()));
         self.tasks.spawn(parts.reclaimer.clone().run());
         self.tasks.spawn(retention.clone().limit_wal());

@@ -123,6 +123,7 @@ impl TestMember {
             lineage: Default::default(),
             strict_peer_urls: false,
             scrub_bytes_per_second: 0,
+            transfer: Default::default(),
             on_applied: Box::new(|_, _| {}),
             metrics: Metrics::new(false),
             peer_urls: self.as_member(false).peer_urls,

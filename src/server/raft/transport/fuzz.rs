@@ -8,6 +8,7 @@ use futures::FutureExt;
 use crate::codec;
 use crate::transport::frame::{Frame, FrameReader};
 use crate::transport::message::{Greeting, Hello, Propose, Refused, Reply, Request, SnapshotPart};
+use crate::transport::part_link::{get_part, put_part};
 use crate::transport::repair_message::{RecordsReply, RepairRequest};
 
 /// Decodes each frame in `stream` as every kind of message. Returns the valid messages, encoded again.
@@ -36,6 +37,8 @@ fn reencode_link_message(frame: &Frame, out: &mut BytesMut) -> io::Result<()> {
         request.put(out);
     } else if let Ok(reply) = RecordsReply::get(frame.clone()) {
         reply.put(out);
+    } else if let Ok(part) = get_part(frame) {
+        put_part(&part, out);
     } else if let Ok(refused) = Refused::get(frame.clone()) {
         refused.put(out);
     } else if let Ok(Propose { term, proposals }) = Propose::get(frame.clone()) {

@@ -48,7 +48,7 @@ pub(crate) enum Link {
     Snapshot = 3,
     /// A follower's proposals to the leader.
     Forward = 4,
-    /// What a damaged member lacks (see [`super::repair_message`]).
+    /// Records or files that a member lacks (see [`super::repair_message`]).
     Repair = 5,
 }
 
@@ -191,6 +191,7 @@ pub(super) mod kind {
     pub(crate) const SNAPSHOT_HEAD: u8 = 30;
     pub(crate) const SNAPSHOT_PIECE: u8 = 31;
     pub(crate) const SNAPSHOT_END: u8 = 32;
+    pub(crate) const TRANSFER_PART: u8 = 33;
 }
 
 impl Frame {

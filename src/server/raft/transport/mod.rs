@@ -9,7 +9,7 @@
 //! | forward | A follower | Proposals |
 //! | append | The leader | Entries |
 //! | snapshot | The leader, when needed | One checkpoint |
-//! | repair | A damaged member | Records, or the whole state |
+//! | repair | Any member, when needed | Records, the whole state, or the files of a build |
 //!
 //! ```text
 //! dialer:   PREFACE, Hello (cluster ID, both member IDs, link, epoch, feature levels, peer URLs, process)
@@ -26,6 +26,7 @@ pub(crate) mod frame;
 pub(crate) mod fuzz;
 pub(crate) mod lease_message;
 pub(crate) mod message;
+pub(crate) mod part_link;
 pub(crate) mod peer;
 pub(crate) mod peers;
 pub(crate) mod pieces;

@@ -1,4 +1,4 @@
-//! Streams a checkpoint over a link, between blocking work on the two members.
+//! Streams a checkpoint below feature level 3 over a link, between blocking work on the two members.
 
 use std::io::{self, Read, Write};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::time::timeout;
 
-use super::frame::{FrameReader, FrameWriter};
+use super::frame::{Frame, FrameReader, FrameWriter};
 use super::message::SnapshotPart;
 use crate::codec::invalid_data;
 use crate::host::Host;
@@ -48,8 +48,8 @@ impl PieceSender<'_> {
 }
 
 /// Returns the sender's vote and the checkpoint's metadata.
-pub(crate) async fn receive_head(reader: &mut FrameReader, silence: Duration) -> io::Result<(Vote, Bytes)> {
-    match SnapshotPart::get(reader.next_unless_silent(silence).await?)? {
+pub(crate) fn get_head(frame: Frame) -> io::Result<(Vote, Bytes)> {
+    match SnapshotPart::get(frame)? {
         SnapshotPart::Head { vote, meta } => Ok((vote, meta)),
         _ => Err(invalid_data("the snapshot header is missing".into())),
     }

@@ -1,11 +1,12 @@
 //! The messages of the repair link. They need feature level 3.
 //!
-//! The dialer sends requests one at a time. A request for records gets a [`RecordsReply`]. A request for the whole
-//! state gets the frames of a snapshot, which end the connection.
+//! The dialer sends requests one at a time. A request for records gets a [`RecordsReply`]. Any other begins a
+//! transfer (see [`super::part_link`]), which ends the connection. A peer that lacks the data closes it.
 
 use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kvorum_state::standby::BuildId;
 use prost::Message;
 
 use super::frame::{Frame, put_frame};
@@ -13,7 +14,7 @@ use super::message::{kind, unexpected};
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RepairRequest {
-    /// Asks for the state that the peer has applied. The other fields are then unused.
+    /// Asks for the state that the peer has applied.
     #[prost(bool, tag = "1")]
     pub(crate) whole_state: bool,
     /// The history ID. With the session of the import, it tells whose revisions these are.
@@ -24,6 +25,15 @@ pub(crate) struct RepairRequest {
     /// In ascending order, and without their bodies.
     #[prost(message, repeated, tag = "4")]
     pub(crate) records: Vec<Record>,
+    /// The whole state must include the entry with this client index.
+    #[prost(uint64, tag = "5")]
+    pub(crate) applied_min: u64,
+    /// Asks for the files of a build.
+    #[prost(message, optional, tag = "6")]
+    pub(crate) build: Option<BuildId>,
+    /// The dialer is the sender, of the files that it has built.
+    #[prost(bool, tag = "7")]
+    pub(crate) offers_build: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

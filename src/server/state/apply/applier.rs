@@ -19,8 +19,8 @@ use super::proposals::Proposals;
 use super::state::{Cluster, State};
 use crate::auth::{AuthCommand, Policy};
 use crate::lease::{LeaseCommand, TTL_MAX};
-use crate::mvcc::{Event, IsAwaited, KeyRange, LeaseChange, SOON_DONE_KEYS, WriteTxn};
-use crate::standby::{self, Import, Mode, Phase, Refusal, Step};
+use crate::mvcc::{BlockList, Event, IsAwaited, KeyRange, LeaseChange, SOON_DONE_KEYS, WriteTxn};
+use crate::standby::{self, BuildId, Import, Mode, Phase, Refusal, Step};
 
 /// A command is long if it copies more users and roles than this, or checks more lease keys.
 const MAX_INLINE_AUTH_STEPS: usize = 1000;
@@ -40,6 +40,8 @@ pub struct Applied {
 pub struct Applier {
     state: State,
     proposals: Proposals,
+    /// For the next entry.
+    files: Option<BlockList>,
 }
 
 impl Default for Applier {
@@ -51,7 +53,7 @@ impl Default for Applier {
 impl Applier {
     /// An empty store at revision 1, and nobody in the cluster.
     pub fn new() -> Self {
-        Applier { state: State::new(), proposals: Proposals::default() }
+        Applier { state: State::new(), proposals: Proposals::default(), files: None }
     }
 
     /// A handle for readers; it stays valid across [`Applier::restore`].
@@ -106,6 +108,17 @@ impl Applier {
         }
     }
 
+    /// Returns the build whose files the caller must [provide](Self::provide_files) before it applies a command.
+    #[doc(hidden)]
+    pub fn needed_build(&self, command: &Command) -> Option<BuildId> {
+        standby::needed_build(&self.state, command)
+    }
+
+    #[doc(hidden)]
+    pub fn provide_files(&mut self, files: BlockList) {
+        self.files = Some(files);
+    }
+
     /// Applies a command. Entries come in the order of the log, each once. Where nobody waits for the answer, the
     /// keys that a transaction reads and the previous values that a delete is to tell are left out of it.
     pub fn apply(
@@ -117,9 +130,13 @@ impl Applier {
     ) -> Applied {
         self.begin(index);
         let result = match self.admit(&envelope) {
+            Ok(()) if self.files.is_none() && self.needed_build(&envelope.command).is_some() => {
+                Err(Rejection::Storage)
+            }
             Ok(()) => self.execute(index, term, envelope.command, is_awaited),
             Err(rejection) => Err(rejection),
         };
+        self.files = None;
         if !matches!(result, Err(Rejection::Storage)) {
             self.state.set_applied(index, term);
         }
@@ -328,9 +345,10 @@ impl Applier {
         Ok(Done { outcome: Outcome::Applied, revision: self.state.store().revision(), events: Vec::new() })
     }
 
-    fn execute_standby(&self, index: LogIndex, step: Step) -> Result<Done, Rejection> {
+    fn execute_standby(&mut self, index: LogIndex, step: Step) -> Result<Done, Rejection> {
         let before = self.state.cluster().import.as_ref().map(|import| (import.phase, import.epoch()));
-        let (import, events) = standby::apply(&self.state, index, step.0)?;
+        let (import, events) =
+            standby::apply(&self.state, index, step.0, &self.files.take().unwrap_or_default())?;
         let has_begun = import.session == index.0;
         let done = self.alter(|cluster| {
             if has_begun {

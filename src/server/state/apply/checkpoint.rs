@@ -41,7 +41,8 @@ use super::proposals::{Proposals, Run, WORDS};
 use super::state::{COMPRESSION_FEATURE_LEVEL, Cluster};
 use crate::auth::{AuthImage, AuthStore};
 use crate::lease::LeaseTable;
-use crate::mvcc::{Frozen, HashKv, Manifest, Rebuilt, pack_piece};
+use crate::mvcc::transfer::Origin;
+use crate::mvcc::{BlockList, Frozen, HashKv, Manifest, Rebuilt, pack_piece};
 use crate::standby::Phase;
 
 const MAGIC: &[u8; 8] = b"KVORUMCP";
@@ -132,7 +133,7 @@ impl Checkpoint {
         write_section(out, Tag::Manifest, &manifest.encode_to_vec())
     }
 
-    fn write_head(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn write_head(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(MAGIC)?;
         out.write_all(&(self.cluster.feature_level.0 + 1).to_le_bytes())?;
         write_section(out, Tag::Position, &self.encode_position())?;
@@ -150,6 +151,17 @@ impl Checkpoint {
 
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         self.cluster.feature_level
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.cluster.origin()
+    }
+
+    /// Returns whose records a stored checkpoint lists, and where they are.
+    pub(crate) fn read_manifest(from: &mut dyn Read) -> Result<(Origin, Manifest), RestoreError> {
+        let origin = Restored::read_front(from)?.cluster.origin();
+        let manifest = Manifest::decode(Input { from }.read_section(Tag::Manifest)?);
+        Ok((origin, manifest.map_err(|error| content(Tag::Manifest, error.to_string()))?))
     }
 
     /// Returns whether a stored checkpoint refers to segments.
@@ -252,7 +264,7 @@ impl RestoreError {
 
 /// A checkpoint that was read and checked from the first byte to the last.
 pub(crate) struct Restored {
-    pub(super) index: LogIndex,
+    pub(crate) index: LogIndex,
     pub(super) term: Term,
     pub(super) cluster: Cluster,
     pub(super) proposals: Proposals,
@@ -293,6 +305,20 @@ impl Restored {
 
     /// Reads a checkpoint. From feature level 1 on, its records are written to `segments` as they arrive.
     pub(crate) fn read(from: &mut dyn Read, segments: Option<&Segments>) -> Result<Self, RestoreError> {
+        let mut restored = Self::read_front(from)?;
+        let segments = segments.filter(|_| restored.feature_level() > FeatureLevel::BASE);
+        restored.has_manifest = Input { from }.read_key_space(&mut restored.space, segments)?;
+        Ok(restored)
+    }
+
+    /// Completes the result of [`Self::read_front`].
+    pub(crate) fn with_blocks(mut self, blocks: &BlockList) -> Result<Self, RestoreError> {
+        self.space.add_blocks(blocks).map_err(|reason| content(Tag::Records, reason))?;
+        Ok(self)
+    }
+
+    /// Reads a checkpoint up to its key space.
+    pub(crate) fn read_front(from: &mut dyn Read) -> Result<Self, RestoreError> {
         let mut input = Input { from };
         let (position, mut cluster) = input.read_head()?;
         let (index, term, mut space) = read_position(position)
@@ -318,9 +344,7 @@ impl Restored {
         if cluster.feature_level >= COMPRESSION_FEATURE_LEVEL {
             space.start_compressing();
         }
-        let segments = segments.filter(|_| cluster.feature_level > FeatureLevel::BASE);
-        let has_manifest = input.read_key_space(&mut space, segments)?;
-        Ok(Restored { index, term, cluster, proposals, leases, auth, space, has_manifest })
+        Ok(Restored { index, term, cluster, proposals, leases, auth, space, has_manifest: false })
     }
 }
 

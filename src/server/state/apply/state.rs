@@ -15,6 +15,7 @@ use super::alarms::AlarmCause;
 use super::history::History;
 use crate::auth::{AuthStore, Enforcement, Sessions};
 use crate::lease::LeaseTable;
+use crate::mvcc::transfer::Origin;
 use crate::mvcc::{Leases, Store};
 use crate::standby::{ClientAccess, Import, Mode, Phase, Route, Seal};
 
@@ -41,6 +42,15 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    pub(super) fn origin(&self) -> Origin {
+        let import = self.import.as_ref();
+        Origin {
+            history: self.history.map_or(0, |history| history.id.get()),
+            import_session: import.map_or(0, |import| import.session),
+            build: import.and_then(|import| import.adopted).map_or(0, |adopted| adopted.build),
+        }
+    }
+
     /// Returns the phase of an import that is not promoted yet.
     pub(super) fn standby_phase(&self) -> Option<Phase> {
         self.import.as_ref().map(|import| import.phase).filter(|phase| *phase != Phase::Promoted)

@@ -11,10 +11,12 @@
 //! Kvorum 0.1 expects. Migration is the first flush and save after the level is raised. The old checkpoint and the
 //! WAL stay authoritative until that save renames its file.
 
+mod pins;
 mod reclaim;
 mod repair;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod verify;
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -27,17 +29,23 @@ use kvorum_storage::{Checkpoints, UnsupportedVersion, checkpoint_stream};
 use parking_lot::Mutex;
 pub use reclaim::Reclaim;
 #[doc(hidden)]
-pub use repair::{DamagedSegment, REPAIR_FEATURE_LEVEL, replace_checkpoint, salvage_members};
+pub use repair::{DamagedSegment, REPAIR_FEATURE_LEVEL, Replacement, salvage_members};
 #[doc(hidden)]
-pub use verify::load_copy;
+pub use transfer::{Progress, Receiver, Seed, TRANSFER_FEATURE_LEVEL, TransferReport};
+#[doc(hidden)]
+pub use verify::{load_build, load_copy};
 pub use verify::{newest_intact, verify};
 
+use self::pins::Pins;
 use crate::apply::{Applier, Checkpoint, RestoreError, Restored, State};
+#[doc(hidden)]
+pub use crate::mvcc::transfer::{Done, Offer, Origin, Part, Sender};
 
 /// The checkpoints and segments of one member.
 pub struct Engine {
     checkpoints: Checkpoints,
     segments: Arc<Segments>,
+    pins: Arc<Pins>,
     state: State,
     /// Held while a checkpoint is written.
     saving: Mutex<()>,
@@ -93,13 +101,14 @@ impl Engine {
                 Some(Arc::new(Saved { file, state: restored.has_manifest.then(|| restored.checkpoint()) }));
             applier.install(restored);
         }
+        let pins = Arc::new(Pins::open(&checkpoints, &segments, &applier.state())?);
         segments.mark_faults();
         let state = applier.state();
         state.store().attach(&segments);
         if uses_segments {
             state.store().start_using_segments();
         }
-        Ok(Self { checkpoints, segments, state, saving: Mutex::new(()), latest: latest.into() })
+        Ok(Self { checkpoints, segments, pins, state, saving: Mutex::new(()), latest: latest.into() })
     }
 
     /// Returns the newest checkpoint. Does not block.
@@ -177,7 +186,8 @@ impl Engine {
         Ok(Saved { file: writer.finish()?, state: None })
     }
 
-    /// Streams a checkpoint with its values, for [`Engine::receive`] on another member.
+    /// Streams a checkpoint with its values, for [`Engine::receive`] on another member. From feature level 3, members use
+    /// a [`Sender`] instead.
     pub fn send(&self, saved: &Saved, out: &mut dyn Write) -> io::Result<()> {
         match &saved.state {
             Some(state) => checkpoint_stream::write(out, &saved.file.meta, |out| state.write_to(out)),
@@ -187,11 +197,7 @@ impl Engine {
 
     /// Reads and validates a snapshot. The current state is not changed.
     pub fn receive(&self, from: &mut dyn Read) -> io::Result<Received> {
-        {
-            let _saving = self.saving.lock();
-            self.checkpoints.drop_older()?;
-            self.segments.remove_unused()?;
-        }
+        self.free_space()?;
         let (meta, mut restored) =
             checkpoint_stream::read(from, |body| Ok(Restored::read(body, Some(&self.segments))?))?;
         if restored.has_manifest {
@@ -201,6 +207,12 @@ impl Engine {
             self.checkpoints.make_room(restored.checkpoint().space.bytes())?;
         }
         Ok(Received { meta, restored })
+    }
+
+    fn free_space(&self) -> io::Result<()> {
+        let _saving = self.saving.lock();
+        self.checkpoints.drop_older()?;
+        self.segments.remove_unused()
     }
 
     /// Makes a snapshot durable, and then replaces the applier's state with it.
@@ -215,6 +227,7 @@ impl Engine {
         }
         self.save(position, &received.meta, received.restored.checkpoint())?;
         applier.install(received.restored);
+        self.release_pins()?;
         self.state.store().write_chunks(&self.segments, 0)
     }
 }

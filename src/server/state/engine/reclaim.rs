@@ -15,7 +15,7 @@ use std::io;
 
 use kvorum_core::feature::FeatureLevel;
 
-use super::Engine;
+use super::{Engine, TRANSFER_FEATURE_LEVEL};
 use crate::mvcc::{ChunkUsage, SegmentUsage};
 
 /// Each restart and each defragmentation seals a segment early, and each segment holds a file descriptor. Small
@@ -97,6 +97,10 @@ impl Engine {
             None => Vec::new(),
         };
         if chunks.is_empty() {
+            if self.state.feature_level() >= TRANSFER_FEATURE_LEVEL {
+                // Without the file, a restart is only slower. The segments remember any damage.
+                usage.range(..below).for_each(|(id, _)| drop(self.segments.write_heads_file(*id)));
+            }
             return Ok(false);
         }
         let live_bytes: u64 = chunks.iter().map(|chunk| chunk.live_bytes).sum();

@@ -3,21 +3,22 @@
 //! A damaged segment is repaired as a sparse one is reclaimed: its live records move to the active segment, a
 //! checkpoint is saved, and the file is deleted. The values that cannot be read come from a peer. A damaged checkpoint
 //! is saved again from memory. A member that cannot load its checkpoint has no such memory, so it takes a peer's state
-//! ([`replace_checkpoint`]).
+//! ([`Replacement`]).
 
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use kvorum_core::feature::FeatureLevel;
 use kvorum_core::membership::Member;
 use kvorum_core::types::Revision;
+use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::Position;
 use kvorum_storage::segments::{ScrubCursor, Segments};
-use kvorum_storage::{Checkpoints, checkpoint_stream};
 
 use super::reclaim::one_step;
-use super::{Engine, is_disk_full, write_checkpoint};
-use crate::apply::{Checkpoint, Restored};
+use super::{Engine, Offer, Received, Receiver, Seed, is_disk_full, write_checkpoint};
+use crate::apply::Checkpoint;
+use crate::mvcc::transfer::Candidates;
 use crate::mvcc::{RecordId, Records, list_values};
 
 /// The level from which members repair damage instead of stopping.
@@ -97,36 +98,34 @@ pub fn salvage_members(front: &[u8]) -> Option<Vec<Member>> {
     Checkpoint::salvage_members(front)
 }
 
-/// Stores the state that a peer streams as the newest checkpoint of a stopped member. The old files stay until the next
-/// start, so a failure loses nothing that a recovery could use.
-pub fn replace_checkpoint(
-    checkpoints: &Checkpoints,
-    position: Position,
-    meta: &[u8],
-    from: &mut dyn Read,
-) -> io::Result<()> {
-    let segments = checkpoints.open_segments(None)?;
-    let (result, is_unused) = match receive(&segments, meta, from) {
-        Ok(state) => {
-            let written = write_checkpoint(checkpoints, &segments, position, meta, &state).map(drop);
-            // After any other error the file may be in place.
-            let is_unused = written.as_ref().is_err_and(is_disk_full);
-            (written, is_unused)
-        }
-        Err(error) => (Err(error), true),
-    };
-    if is_unused {
-        segments.remove_created()?;
-    }
-    result?;
-    checkpoints.drop_older()
+/// Replaces the newest checkpoint of a stopped member with a peer's state. The old files stay until the next start, so a
+/// failure loses nothing that a recovery could use.
+pub struct Replacement {
+    checkpoints: Checkpoints,
+    segments: Arc<Segments>,
 }
 
-fn receive(segments: &Segments, meta: &[u8], from: &mut dyn Read) -> io::Result<Checkpoint> {
-    let (received_meta, mut restored) =
-        checkpoint_stream::read(from, |body| Ok(Restored::read(body, Some(segments))?))?;
-    if received_meta != meta || restored.has_manifest || restored.feature_level() < REPAIR_FEATURE_LEVEL {
-        return Err(io::Error::new(ErrorKind::InvalidData, "the received state does not match its header"));
+impl Replacement {
+    /// The intact part of the member's own files serves as a seed.
+    pub fn begin(checkpoints: &Checkpoints, offer: Offer) -> io::Result<(Self, Receiver)> {
+        let segments = Arc::new(checkpoints.open_segments(None)?);
+        let seed = Seed(checkpoints.clone()).blocks(offer.origin).unwrap_or_default();
+        let receiver = Receiver::new(&segments, None, offer, Candidates { seed, ..Candidates::default() })?;
+        Ok((Self { checkpoints: checkpoints.clone(), segments }, receiver))
     }
-    Ok(restored.checkpoint())
+
+    /// Writes the checkpoint, or deletes what a failed transfer has stored.
+    pub fn finish(self, position: Position, received: io::Result<Received>) -> io::Result<()> {
+        let Self { checkpoints, segments } = &self;
+        let has_failed = received.is_err();
+        let result = received.and_then(|Received { meta, mut restored }| {
+            write_checkpoint(checkpoints, segments, position, &meta, &restored.checkpoint())
+        });
+        // After any other error the file may be in place.
+        if has_failed || result.as_ref().is_err_and(is_disk_full) {
+            segments.remove_created()?;
+        }
+        result?;
+        checkpoints.drop_older()
+    }
 }

@@ -5,7 +5,10 @@ use std::io;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::checkpoint::CheckpointFile;
 
+use super::pins::Pin;
 use crate::apply::{Applier, Checkpoint, Restored};
+use crate::mvcc::BlockList;
+use crate::standby::BuildId;
 
 /// Reads every value that a checkpoint refers to. Corruption is `InvalidData`.
 pub fn verify(checkpoints: &Checkpoints, file: &CheckpointFile) -> io::Result<()> {
@@ -24,6 +27,12 @@ pub fn load_copy(checkpoints: &Checkpoints, file: &CheckpointFile) -> io::Result
     let mut applier = Applier::new();
     applier.install(Restored::read_to_end(&mut checkpoints.read(file)?, segments.as_ref())?);
     Ok(applier)
+}
+
+/// Loads the files of a build for such a trial run. Returns `None` unless the member has all of them.
+pub fn load_build(checkpoints: &Checkpoints, build: &BuildId) -> io::Result<Option<BlockList>> {
+    let pin = Pin::read(checkpoints, &checkpoints.open_segments(None)?, build.id, |_| true);
+    Ok(pin.filter(|pin| pin.digest == build.digest).map(|pin| pin.blocks))
 }
 
 /// Returns the newest checkpoint whose file and values are intact.

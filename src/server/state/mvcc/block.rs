@@ -132,7 +132,7 @@ enum Storage {
 
 pub(super) struct Block {
     pub(super) heads: Bytes,
-    values_len: usize,
+    pub(super) values_len: usize,
     /// The feature level allowed compression when the block was built. It is not decided when the block is written,
     /// because a checkpoint of a lower level may still be waiting to list the block.
     may_compress: bool,

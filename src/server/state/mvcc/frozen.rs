@@ -31,7 +31,7 @@ pub(crate) struct Frozen {
     pub(crate) compacted: Revision,
     pub(crate) hashes: Vec<HashKv>,
     pub(crate) is_compaction_finished: bool,
-    chunks: Vec<SharedChunk>,
+    pub(super) chunks: Vec<SharedChunk>,
     replaced_head_bytes: u64,
 }
 

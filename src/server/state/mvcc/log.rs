@@ -84,6 +84,7 @@ pub(super) struct Garbage {
 }
 
 /// A chunk at one moment.
+#[derive(Clone)]
 pub(super) struct SharedChunk {
     pub(super) block: Arc<Block>,
     /// These records must never come back, because the change that ended one may already have left the log.

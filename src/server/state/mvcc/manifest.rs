@@ -1,12 +1,13 @@
 //! The list of blocks that make up the revision log, as a checkpoint stores it in protobuf.
 
+use std::collections::BTreeMap;
 use std::{io, thread};
 
 use bytes::Bytes;
 use kvorum_storage::segments::{Extent, Segments};
 use prost::Message;
 
-/// Each block takes a read that depends on the one before it, so one thread would mostly wait for the disk.
+/// Without a heads file, each read depends on the one before it, so one thread would mostly wait for the disk.
 const READERS_MAX: u64 = 16;
 /// About 250 MB of values. Below twice this, the caller's thread does the reading.
 const BLOCKS_PER_READER_MIN: u64 = if cfg!(test) { 20 } else { 2000 };
@@ -38,36 +39,42 @@ pub(super) struct Run {
 impl Manifest {
     /// Reads the blocks of each run.
     pub(super) fn read_heads(&self, segments: &Segments) -> io::Result<Vec<Blocks>> {
+        let mut blocks = vec![Blocks::new(); self.runs.len()];
+        let mut groups = self.by_segment(&mut blocks);
         let read =
-            |runs: &[Run]| runs.iter().map(|run| run.read_heads(segments)).collect::<io::Result<Vec<_>>>();
+            |groups: &mut [Group<'_>]| groups.iter_mut().try_for_each(|group| read_group(segments, group));
         let total = self.runs.iter().map(|run| run.blocks).fold(0, u64::saturating_add);
-        if total < 2 * BLOCKS_PER_READER_MIN {
-            return read(&self.runs);
+        match (total / BLOCKS_PER_READER_MIN).min(READERS_MAX) as usize {
+            0 | 1 => read(&mut groups)?,
+            count => thread::scope(|scope| {
+                let share = groups.len().div_ceil(count);
+                let start = |groups| {
+                    thread::Builder::new().name("load".into()).spawn_scoped(scope, move || read(groups))
+                };
+                let readers = groups.chunks_mut(share).map(start).collect::<io::Result<Vec<_>>>()?;
+                readers.into_iter().try_for_each(|reader| {
+                    reader.join().map_err(|_| io::Error::other("a segment reader panicked"))?
+                })
+            })?,
         }
-        thread::scope(|scope| {
-            let start =
-                |runs| thread::Builder::new().name("load".into()).spawn_scoped(scope, move || read(runs));
-            let share = BLOCKS_PER_READER_MIN.max(total.div_ceil(READERS_MAX));
-            let readers = self.split(share).map(start).collect::<io::Result<Vec<_>>>()?;
-            let mut blocks = Vec::with_capacity(self.runs.len());
-            for reader in readers {
-                blocks.extend(reader.join().map_err(|_| io::Error::other("a segment reader panicked"))??);
-            }
-            Ok(blocks)
-        })
+        Ok(blocks)
     }
 
-    /// Splits the runs into groups. Each but the last has at least `blocks_min` blocks.
-    fn split(&self, blocks_min: u64) -> impl Iterator<Item = &[Run]> {
-        let mut blocks = 0_u64;
-        self.runs.split_inclusive(move |run| {
-            blocks = blocks.saturating_add(run.blocks);
-            let is_full = blocks >= blocks_min;
-            if is_full {
-                blocks = 0;
-            }
-            is_full
-        })
+    /// Returns the blocks of each segment up to its first damage.
+    pub(super) fn read_intact_heads(&self, segments: &Segments) -> Blocks {
+        let mut blocks = vec![Blocks::new(); self.runs.len()];
+        for mut group in self.by_segment(&mut blocks) {
+            let _ = read_group(segments, &mut group);
+        }
+        blocks.into_iter().flatten().collect()
+    }
+
+    fn by_segment<'a>(&'a self, blocks: &'a mut [Blocks]) -> Vec<Group<'a>> {
+        let mut groups = BTreeMap::<u64, Group<'a>>::new();
+        for (run, blocks) in self.runs.iter().zip(blocks) {
+            groups.entry(run.segment).or_default().push((run, blocks));
+        }
+        groups.into_values().collect()
     }
 
     pub(super) fn push(&mut self, previous: Option<&Extent>, extent: &Extent, dead: &[u32]) {
@@ -85,13 +92,21 @@ impl Manifest {
     }
 }
 
-impl Run {
-    fn read_heads(&self, segments: &Segments) -> io::Result<Blocks> {
-        let mut offset = self.offset;
-        let next = |_| segments.read_heads(self.segment, offset).inspect(|(_, extent)| offset = extent.end());
-        (0..self.blocks).map(next).collect()
-    }
+/// The runs of one segment, each with the list that receives its blocks.
+type Group<'a> = Vec<(&'a Run, &'a mut Blocks)>;
 
+fn read_group(segments: &Segments, group: &mut Group<'_>) -> io::Result<()> {
+    let mut reader = segments.head_reader(group[0].0.segment)?;
+    group.sort_by_key(|(run, _)| run.offset);
+    for (run, blocks) in group {
+        for _ in 0..run.blocks {
+            blocks.push(reader.read(blocks.last().map_or(run.offset, |(_, extent)| extent.end()))?);
+        }
+    }
+    Ok(())
+}
+
+impl Run {
     pub(super) fn dead_offsets(&self) -> Vec<u32> {
         let add = |offset: &mut u32, delta: &u32| {
             *offset = offset.saturating_add(*delta);

@@ -22,6 +22,8 @@ mod rewrite;
 mod repair;
 mod precheck;
 mod frozen;
+pub(crate) mod transfer;
+mod block_list;
 mod manifest;
 mod rebuilt;
 mod import;
@@ -34,6 +36,8 @@ mod entry;
 mod record;
 mod revision;
 
+#[doc(hidden)]
+pub use block_list::BlockList;
 pub(crate) use effort::SOON_DONE_KEYS;
 #[doc(hidden)]
 pub use entry::Entry;

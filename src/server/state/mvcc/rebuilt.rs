@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::types::Revision;
-use kvorum_storage::segments::{Extent, Segments};
+use kvorum_storage::segments::Segments;
 
 use super::block::{Block, ValueRef};
+use super::block_list::BlockList;
 use super::compaction::Trim;
 use super::frozen::{Frozen, StoredRecord};
 use super::hash::HashKv;
@@ -95,21 +96,27 @@ impl Rebuilt {
             let mut dead = run.dead_offsets();
             for (heads, extent) in blocks {
                 let offset = extent.offset();
-                self.add_block(heads, extent, &std::mem::take(&mut dead)).map_err(|reason| {
-                    let message = format!("segment {:016x}, block at byte {offset}: {reason}", run.segment);
-                    io::Error::new(io::ErrorKind::InvalidData, message)
-                })?;
+                self.add_block(&Arc::new(Block::on_disk(heads, extent)), &std::mem::take(&mut dead))
+                    .map_err(|reason| {
+                        let message =
+                            format!("segment {:016x}, block at byte {offset}: {reason}", run.segment);
+                        io::Error::new(io::ErrorKind::InvalidData, message)
+                    })?;
             }
         }
         Ok(())
     }
 
-    fn add_block(&mut self, heads: Bytes, extent: Extent, dead: &[u32]) -> Result<(), String> {
-        let (values_len, mut values_end) = (extent.values_len(), 0);
-        let block = Arc::new(Block::on_disk(heads, extent));
+    /// Appends blocks that are already stored.
+    pub(crate) fn add_blocks(&mut self, blocks: &BlockList) -> Result<(), String> {
+        blocks.0.iter().try_for_each(|listed| self.add_block(&listed.block, &listed.dead))
+    }
+
+    fn add_block(&mut self, block: &Arc<Block>, dead: &[u32]) -> Result<(), String> {
+        let (values_len, mut values_end) = (block.values_len, 0);
         let heads = parse_all(&block.heads)?;
         let (first, last) = (heads[0].1.stamp.main, heads[heads.len() - 1].1.stamp.main);
-        let number = self.space.log.append_block(Arc::clone(&block), first, last);
+        let number = self.space.log.append_block(Arc::clone(block), first, last);
         let mut dead = dead.iter().peekable();
         for (offset, head) in heads {
             let fields = self.space.advance_to(&head)?;
@@ -131,7 +138,7 @@ impl Rebuilt {
 }
 
 /// Parses at least one record, and returns each with its offset.
-fn parse_all(data: &[u8]) -> Result<Vec<(usize, Record<'_>)>, String> {
+pub(super) fn parse_all(data: &[u8]) -> Result<Vec<(usize, Record<'_>)>, String> {
     let (mut records, mut offset) = (Vec::new(), 0);
     while records.is_empty() || offset < data.len() {
         let record =

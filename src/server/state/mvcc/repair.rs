@@ -13,7 +13,8 @@ use kvorum_core::types::Revision;
 use kvorum_storage::segments::Segments;
 
 use super::block::ValueRef;
-use super::log::{fields, records};
+use super::log::fields;
+use super::rebuilt::parse_all;
 use super::record::{Fields, Record};
 use super::store::Store;
 
@@ -109,8 +110,9 @@ fn value_for(head: &Record<'_>, body: &Bytes) -> Option<Bytes> {
     is_same.then(|| body.slice_ref(other.value))
 }
 
-/// Returns the range and checksum of each nonempty value of a block. The heads have passed their checksum.
+/// Returns the range and checksum of each nonempty value of a block. Malformed heads list nothing.
 pub(crate) fn list_values(heads: &[u8]) -> Vec<(Range<usize>, u32)> {
-    let references = records(heads).map(|(_, head)| ValueRef::of(&head));
+    let references =
+        parse_all(heads).into_iter().flatten().filter_map(|(_, head)| ValueRef::parse(head.fields()?.value));
     references.map(|value| (value.range(), value.checksum())).filter(|(range, _)| !range.is_empty()).collect()
 }

@@ -9,9 +9,13 @@
 //! [`Import`] is in every checkpoint, so an import survives whatever other replicated state does. A step is validated
 //! before it changes anything. No lease expires until promotion.
 //!
+//! From feature level 3, a [`Build`] takes the place of Load and Follow, and keeps the snapshot out of the log.
+//!
 //! [`Switch`] extends this with forwarding, a fence at the source, and a way back from Promoted to Following.
 //! A [`Seal`] closes the copy of a protected source to strangers.
 
+mod adoption;
+mod builder;
 mod claim;
 mod drift;
 mod duties;
@@ -28,6 +32,9 @@ mod upload;
 
 use std::ops::Range;
 
+pub(crate) use adoption::needed_build;
+pub use adoption::{Adopted, Build, BuildId};
+pub use builder::FileBuilder;
 pub use drift::{Drift, Verdict};
 pub use duties::{CopyLag, Observation};
 use kvorum_core::feature::FeatureLevel;
@@ -44,6 +51,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use steps::apply;
 pub use switch::{SourceAuth, Switch};
 use upload::Upload;
+
+use crate::engine::TRANSFER_FEATURE_LEVEL;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -75,6 +84,10 @@ pub struct Import {
     pub switch: Option<Switch>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seal: Option<Seal>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopted: Option<Adopted>,
 }
 
 impl Import {
@@ -153,6 +166,8 @@ impl Step {
             Request::Stage(_) => "StandbyStage",
             Request::Switch(_) => "StandbySwitch",
             Request::Seal(_) => "StandbySeal",
+            Request::Prepare(_) => "StandbyPrepare",
+            Request::Adopt(_) => "StandbyAdopt",
         }
     }
 
@@ -174,6 +189,7 @@ impl Step {
 
 fn feature_level(request: &Request) -> FeatureLevel {
     match request {
+        Request::Prepare(_) | Request::Adopt(_) => TRANSFER_FEATURE_LEVEL,
         Request::Seal(_) => GUARDS_FEATURE_LEVEL,
         Request::Replay(replay) if replay.follower != 0 => GUARDS_FEATURE_LEVEL,
         Request::Switch(switch) => match switch.action {

@@ -6,18 +6,20 @@ use kvorum_proto::mvccpb::event::EventType;
 use kvorum_proto::{kvorumpb as pb, mvccpb};
 
 use super::upload::Upload;
-use super::{Import, Phase, Refusal, Request, feature_level, leases, promotion, seal, switch};
+use super::{Import, Phase, Refusal, Request, adoption, feature_level, leases, promotion, seal, switch};
 use crate::apply::State;
 use crate::lease::LeaseTable;
-use crate::mvcc::{Event, EventKind, IMPORTED_REVISION_MAX, KeyValue, Store, StoredRecord};
+use crate::mvcc::{BlockList, Event, EventKind, IMPORTED_REVISION_MAX, KeyValue, Store, StoredRecord};
 
 const SOURCE_BYTES_MAX: usize = 1024;
 
-/// Returns the import's next state, which the caller must publish, and the replayed events.
+/// Returns the import's next state, which the caller must publish, and the replayed events. `files` are those of
+/// [`adoption::needed_build`].
 pub(crate) fn apply(
     state: &State,
     index: LogIndex,
     request: Request,
+    files: &BlockList,
 ) -> Result<(Import, Vec<Event>), Refusal> {
     let (store, mut events) = (state.store(), Vec::new());
     let current = |session| Import::for_session(state.import(), session);
@@ -42,8 +44,11 @@ pub(crate) fn apply(
         Request::Promote(request) => promotion::promote(state, current(request.session)?, index, request)?,
         Request::Switch(request) => switch::apply(state, current(request.session)?, index, request)?,
         Request::Seal(request) => seal::apply(current(request.session)?, &request)?,
+        Request::Prepare(request) => adoption::prepare(current(request.session)?, index, &request)?,
+        Request::Adopt(request) => adoption::adopt(state, index, &request, files)?,
         Request::Stage(request) => return stage(state, current(request.session)?, index, &request),
     };
+    import.build.take_if(|_| import.phase == Phase::Promoted);
     seal::expire(&mut import, &state.auth());
     Ok((import, events))
 }
@@ -64,15 +69,7 @@ fn begin(state: &State, index: LogIndex, request: pb::BeginRequest) -> Result<Im
             source.len()
         )));
     }
-    let compacted = match compact_revision {
-        -1 | 0 => Revision(-1),
-        1..=IMPORTED_REVISION_MAX => Revision(compact_revision),
-        _ => {
-            return Err(Refusal::invalid(format!(
-                "compact_revision {compact_revision} is not between -1 and {IMPORTED_REVISION_MAX}"
-            )));
-        }
-    };
+    let compacted = check_compacted(compact_revision)?;
     let switch = state.import().map(|import| switch::carry_over(import, &source)).transpose()?.flatten();
     let revision = compacted.max(Revision(1));
     let seal = state.import().as_ref().and_then(seal::carry_over);
@@ -81,6 +78,16 @@ fn begin(state: &State, index: LogIndex, request: pb::BeginRequest) -> Result<Im
     *state.leases_mut() = LeaseTable::default();
     state.store().begin_load(compacted);
     Ok(import)
+}
+
+pub(super) fn check_compacted(compact_revision: i64) -> Result<Revision, Refusal> {
+    match compact_revision {
+        -1 | 0 => Ok(Revision(-1)),
+        1..=IMPORTED_REVISION_MAX => Ok(Revision(compact_revision)),
+        _ => Err(Refusal::invalid(format!(
+            "compact_revision {compact_revision} is not between -1 and {IMPORTED_REVISION_MAX}"
+        ))),
+    }
 }
 
 fn load(store: &Store, import: Import, request: &pb::LoadRequest) -> Result<Import, Refusal> {
@@ -101,7 +108,7 @@ fn load(store: &Store, import: Import, request: &pb::LoadRequest) -> Result<Impo
     })
 }
 
-fn stored_record(record: &pb::Record) -> StoredRecord<'_> {
+pub(super) fn stored_record(record: &pb::Record) -> StoredRecord<'_> {
     StoredRecord {
         main: Revision(record.revision),
         sub: record.sub_revision,
@@ -205,6 +212,6 @@ fn stage(
             feature_level(&request)
         )));
     }
-    let (import, events) = apply(state, index, request)?;
+    let (import, events) = apply(state, index, request, &BlockList::default())?;
     Ok((Import { upload: None, applied_upload: part.id, ..import }, events))
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Refusal, Request};
 use crate::apply::codec::decode_strictly;
 
-const UPLOAD_BYTES_MAX: u64 = 256 << 20;
+pub(super) const UPLOAD_BYTES_MAX: u64 = 256 << 20;
 
 /// The first bytes of an encoded step.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

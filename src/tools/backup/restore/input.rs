@@ -23,7 +23,7 @@ use super::plan::Plan;
 use super::replay::Replay;
 use crate::archive::segment::{self, Segment};
 use crate::layout::SegmentName;
-use crate::load::{Import, LoadError, Sink, blocking, copy_record, size};
+use crate::load::{Import, LoadError, LoadOptions, Sink, blocking, copy_record, size};
 use crate::snapshot_file::SnapshotFile;
 use crate::{Progress, Result, Store};
 
@@ -116,13 +116,15 @@ impl<'a> Input<'a> {
     pub(super) async fn load(&self, client: &Client, source: &str, survey: &mut Survey) -> Result<Import> {
         let revision = survey.replay.revision;
         let compacted = if survey.live.is_some() { revision } else { survey.base.compacted };
-        let import = Import::begin(client, source, compacted).await?;
-        let (records, ()) = import.load_records(Some(survey.bytes), |sink| self.send(sink, survey)).await?;
-        if survey.live.as_ref().is_some_and(|live| live.records != records) {
-            let message = format!("{} changed while it was being read; restore from a copy", self.name);
-            return Err(Reason::BackupCorrupt.error(message));
-        }
-        import.follow(records, revision, false).await?;
+        let mut import = Import::begin(client, source, compacted).await?;
+        let options =
+            LoadOptions { compact_revision: compacted, total_bytes: Some(survey.bytes), allow_reads: false };
+        let check = |records, (): &()| match &survey.live {
+            Some(live) if live.records != records => Err(Reason::BackupCorrupt
+                .error(format!("{} changed while it was being read; restore from a copy", self.name))),
+            _ => Ok(revision),
+        };
+        import.load_all(options, |sink| self.send(sink, survey), check).await?;
         if let (None, Some((store, plan))) = (&survey.live, self.archive) {
             let segments = segment::read_all(store, &plan.chain, &plan.segments, self.progress);
             survey.replay.run(&import, segments, plan.revision).await?;

@@ -4,6 +4,7 @@
 //! requests, plus the leases and users of the snapshot.
 
 mod batch;
+mod build;
 mod error;
 mod sink;
 pub mod size;
@@ -11,6 +12,7 @@ mod target;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::{Buf, Bytes};
@@ -26,6 +28,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::feed::Change;
 use batch::Batcher;
+pub use build::LoadOptions;
 pub use error::LoadError;
 pub use sink::{Sink, copy_record};
 use target::Target;
@@ -48,6 +51,8 @@ pub struct Snapshot<'a> {
     pub allow_reads: bool,
     /// Closes the cluster to strangers before it gets any data, unless it is still sealed.
     pub seal: SealKind,
+    /// Keeps a whole copy of the same source until the new one replaces it, if the cluster can.
+    pub keeps_copy: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -94,6 +99,8 @@ pub struct Import {
     key_sha256: Bytes,
     /// The follower whose claim each step depends on, or 0.
     follower: u64,
+    /// The cluster can adopt files that one member has built.
+    can_build: bool,
 }
 
 impl Import {
@@ -106,6 +113,7 @@ impl Import {
             request_bytes_max: limit.max(REQUEST_BYTES_MIN),
             key_sha256: client.import_key_hash().map(|hash| hash.to_vec().into()).unwrap_or_default(),
             follower: 0,
+            can_build: build::is_supported(status),
         }
     }
 
@@ -120,32 +128,45 @@ impl Import {
         self.target.call(&request).await.map(drop)
     }
 
-    /// Verifies the checksum, discards any earlier import, and loads the snapshot.
+    /// Verifies the checksum, and replaces any earlier import with the snapshot.
     pub async fn load(
         client: &Client,
         snapshot: Snapshot<'_>,
         progress: impl Fn(u64, u64) + Send + Sync + 'static,
     ) -> Result<(Import, Summary), LoadError> {
-        let Snapshot { source, path, checksum, allow_reads, seal } = snapshot;
+        let Snapshot { source, path, checksum, allow_reads, seal, keeps_copy } = snapshot;
         let file = path.to_owned();
         let compact_revision = blocking(move || kvorum_snapshot::compacted_revision(&file, checksum)).await?;
-        let import = Import::begin(client, source, compact_revision).await?;
+        let current = status(client).await?;
+        let keeps_copy = keeps_copy
+            && build::is_supported(&current)
+            && current.phase() == Phase::Following
+            && current.source == source;
+        let mut import = match keeps_copy {
+            true => Import::resume(client, &current),
+            false => Import::begin(client, source, compact_revision).await?,
+        };
         if seal != SealKind::None && import.status().await?.seal() == SealKind::None {
             import.seal(seal).await?;
         }
-        let file = path.to_owned();
+        let progress = Arc::new(progress);
         let read = |mut sink: Sink| {
+            let (file, progress) = (path.to_owned(), Arc::clone(&progress));
             blocking(move || {
                 let send = |record: StoredRecord<'_>| {
                     sink.blocking_send(copy_record(record)).map_err(kvorum_snapshot::Error::Io)
                 };
-                let summary = kvorum_snapshot::scan(&file, Checksum::Ignore, send, &progress)?;
+                let summary = kvorum_snapshot::scan(&file, Checksum::Ignore, send, &*progress)?;
                 Ok::<_, LoadError>((sink, summary))
             })
         };
-        let (records, summary) = import.load_records(None, read).await?;
-        import.follow(records, summary.revision, allow_reads).await?;
-        Ok((import, summary))
+        let options = LoadOptions { compact_revision, total_bytes: None, allow_reads };
+        match import.load_all(options, read, |_, summary: &Summary| Ok(summary.revision)).await {
+            Err(LoadError::NoSpace(cause)) if keeps_copy => Err(LoadError::NoSpace(format!(
+                "{cause}. The target has kept its old copy; if the two do not fit together, --restart discards the old one"
+            ))),
+            summary => Ok((import, summary?)),
+        }
     }
 
     /// Discards any earlier import, and starts one of a store that is compacted at this revision.
@@ -162,14 +183,7 @@ impl Import {
         read: impl FnOnce(Sink) -> F,
     ) -> Result<(u64, T), E> {
         let (sink, batches) = Sink::new(self.batch_bytes(), total_bytes);
-        let reader = async {
-            let (sink, output) = read(sink).await?;
-            sink.finish().await;
-            Ok::<_, E>(output)
-        };
-        let (output, records) = tokio::join!(reader, self.load_batches(batches));
-        // A failed request also stops the reader, so its error comes first.
-        Ok((records?, output?))
+        sink.feed(read, self.load_batches(batches)).await?
     }
 
     /// Ends the load, which has brought the cluster to `revision`.

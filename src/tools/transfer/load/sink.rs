@@ -7,6 +7,7 @@ use kvorum_proto::kvorumpb as pb;
 use kvorum_snapshot::StoredRecord;
 use tokio::sync::mpsc;
 
+use super::LoadError;
 use super::batch::Batcher;
 use super::size::stored_bytes;
 
@@ -48,7 +49,23 @@ impl Sink {
         self.batches.blocking_send(batch).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
-    pub(super) async fn finish(mut self) {
+    /// Runs a reader, and the requests that take its records and return their number. A failed request also stops the
+    /// reader, so its error is the outer one.
+    pub(super) async fn feed<T, E, F: Future<Output = Result<(Sink, T), E>>>(
+        self,
+        read: impl FnOnce(Sink) -> F,
+        requests: impl Future<Output = Result<u64, LoadError>>,
+    ) -> Result<Result<(u64, T), E>, LoadError> {
+        let reader = async {
+            let (sink, output) = read(self).await?;
+            sink.finish().await;
+            Ok(output)
+        };
+        let (output, records): (Result<T, E>, _) = tokio::join!(reader, requests);
+        records.map(|records| output.map(|output| (records, output)))
+    }
+
+    async fn finish(mut self) {
         if let Some(batch) = self.batcher.flush() {
             let _ = self.batches.send(batch).await;
         }

@@ -15,6 +15,8 @@ use super::LoadError;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// A load balancer may choose a member for each request, so a miss does not show that the builder is gone.
+const BUILDER_MISSES_MAX: usize = 60;
 
 pub(super) struct Target {
     members: Vec<Client>,
@@ -29,6 +31,16 @@ impl Target {
             .with_call_timeout(CALL_TIMEOUT)
             .with_message_limits(usize::MAX, usize::MAX);
         Target { members: client.each().collect(), current: AtomicUsize::new(0) }
+    }
+
+    /// Returns a number that identifies the member that gets the next call.
+    pub(super) fn position(&self) -> usize {
+        self.current.load(Relaxed)
+    }
+
+    /// Sends the next calls to the member after that one.
+    pub(super) fn move_past(&self, position: usize) {
+        self.current.store(position + 1, Relaxed);
     }
 
     pub(super) async fn status(&self) -> Result<pb::StandbyStatus, LoadError> {
@@ -47,6 +59,8 @@ impl Target {
 
     pub(super) async fn retry<Q: UnaryRequest>(&self, request: &Q) -> Result<Q::Response, LoadError> {
         let (deadline, mut was_denied) = (Instant::now() + RETRY_TIMEOUT, false);
+        let needs_builder = [pb::BuildRequest::PATH, pb::AdoptRequest::PATH].contains(&Q::PATH);
+        let mut misses = 0;
         loop {
             let index = self.current.load(Relaxed);
             let result =
@@ -55,6 +69,11 @@ impl Target {
                 _ if Instant::now() >= deadline => return result,
                 Err(LoadError::Unavailable(_)) => {
                     self.current.fetch_max(index + 1, Relaxed);
+                }
+                Err(LoadError::OutOfOrder(_)) if needs_builder && misses < BUILDER_MISSES_MAX => {
+                    self.current.fetch_max(index + 1, Relaxed);
+                    misses += 1;
+                    continue;
                 }
                 // The previous request in the pipeline is being retried.
                 Err(LoadError::OutOfOrder(_)) if Q::PATH == pb::LoadRequest::PATH => {}

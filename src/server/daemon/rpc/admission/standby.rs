@@ -66,6 +66,7 @@ availability! {
         kvorumpb::BeginRequest, kvorumpb::LoadRequest, kvorumpb::FollowRequest, kvorumpb::ReplayRequest,
         kvorumpb::CompactRequest, kvorumpb::PromoteRequest, kvorumpb::StageRequest, kvorumpb::StatusRequest,
         kvorumpb::ScanRequest, kvorumpb::SwitchRequest, kvorumpb::InspectRequest, kvorumpb::SealRequest,
+        kvorumpb::PrepareRequest, kvorumpb::BuildRequest, kvorumpb::AdoptRequest,
     ];
 }
 

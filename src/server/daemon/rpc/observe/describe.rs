@@ -185,6 +185,7 @@ describe!([
 describe!([
     pb::DefragmentRequest, pb::SnapshotRequest, pb::AuthEnableRequest, pb::AuthDisableRequest,
     kvorumpb::BeginRequest, kvorumpb::LoadRequest, kvorumpb::ReplayRequest, kvorumpb::StageRequest,
+    kvorumpb::PrepareRequest, kvorumpb::BuildRequest,
     kvorumpb::ExportAuthRequest,
 ] {});
 
@@ -346,6 +347,7 @@ arguments! {
         "role": printable(&it.role), "key": printable(&it.key), "range-end": printable(&it.range_end)
     };
     kvorumpb::FollowRequest: |it| { "revision": it.revision };
+    kvorumpb::AdoptRequest: |it| { "revision": it.revision };
     kvorumpb::CompactRequest: |it| { "revision": it.revision };
     kvorumpb::SealRequest: |it| { "kind": it.kind().as_str_name() };
     kvorumpb::PromoteRequest: |it| { "revision": it.revision };

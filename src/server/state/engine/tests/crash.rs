@@ -72,6 +72,7 @@ impl Run {
         assert!(usage.values().all(|usage| usage.live_bytes == usage.plain_bytes));
         let sizes = files(&self.fs, ".segment").into_iter().map(|(_, bytes)| bytes);
         assert!(sizes.eq(usage.values().map(|usage| usage.file_bytes)));
+        assert_eq!(files(&self.fs, ".pin"), []);
     }
 }
 

@@ -11,7 +11,8 @@ use kvorum_storage::fs::Fs;
 use kvorum_storage::fs_forgetful::Forgetful;
 use kvorum_storage::wal::{Entry, Options, Record, Wal};
 
-use super::workload::{COMPRESSION_INDEX, Digest, Step, apply, expected};
+use super::transfer::fetch_leader;
+use super::workload::{COMPRESSION_INDEX, Digest, LEADER_INDEX, Step, apply, expected};
 use crate::apply::{Applier, Checkpoint, Envelope};
 use crate::engine::{Engine, Reclaim};
 
@@ -30,7 +31,7 @@ pub(super) fn files(fs: &Forgetful, suffix: &str) -> Vec<(PathBuf, u64)> {
 }
 
 /// The WAL counts entries from 0, and the applier from 1.
-fn position(applied: u64) -> Position {
+pub(super) fn position(applied: u64) -> Position {
     Position { term: 1, index: applied - 1 }
 }
 
@@ -78,7 +79,10 @@ impl Member {
             Step::Write(through) => self.write(through)?,
             Step::Install(index) if index <= self.applied() => {}
             Step::Install(index) => {
-                let received = self.engine.receive(&mut &expected(index).snapshot[..])?;
+                let received = match index {
+                    LEADER_INDEX => fetch_leader(&self.engine)?,
+                    _ => self.engine.receive(&mut &expected(index).snapshot[..])?,
+                };
                 self.engine.install(position(index), received, &mut self.applier)?;
                 self.purge()?;
             }
@@ -128,6 +132,7 @@ impl Member {
     }
 
     pub(super) fn reclaim(&self, scope: Reclaim) -> io::Result<()> {
+        self.engine.release_pins()?;
         while self.engine.reclaim(scope)? {
             self.save(self.applier.checkpoint())?;
         }

@@ -8,6 +8,7 @@ mod corruption;
 mod crash;
 mod member;
 mod repair;
+mod transfer;
 mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

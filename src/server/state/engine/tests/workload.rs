@@ -14,14 +14,20 @@ use crate::apply::{
     Applier, COMPRESSION_FEATURE_LEVEL, Command, Envelope, Outcome, ProposalId, Rejection, State, codec,
 };
 use crate::auth::AuthCommand;
+use crate::engine::TRANSFER_FEATURE_LEVEL;
 use crate::lease::LeaseCommand;
 use crate::mvcc::{self, DeleteOp, HashKv, KeyRange, KeyValue, Op, PutOp, TxnOp};
 
-pub(super) const LAST_INDEX: u64 = 260;
+pub(super) const LAST_INDEX: u64 = 330;
 /// The entry that raises the feature level.
 pub(super) const RAISE_INDEX: u64 = 61;
 /// The entry that raises it again, while a level-1 checkpoint is still being written.
 pub(super) const COMPRESSION_INDEX: u64 = 113;
+
+/// The entry that raises it to the level of transfers. The next one assigns the history ID.
+pub(super) const TRANSFER_INDEX: u64 = 261;
+/// The snapshot that is transferred.
+pub(super) const LEADER_INDEX: u64 = 325;
 
 /// Each step may be repeated after a crash.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +62,9 @@ pub(super) const STEPS: &[Step] = {
         Write(140), Freeze, Write(155), Flush, Trim, Defragment, Save,
         // A snapshot replaces segments.
         Write(165), Flush, Install(190), Reclaim, Write(215), Flush, Trim, Reclaim, Save,
-        Write(230), Save, Write(LAST_INDEX), Flush, Defragment, Save,
+        Write(230), Save, Write(260), Flush, Defragment, Save,
+        // A transfer reuses some blocks, copies segments and picks records.
+        Write(275), Save, Install(LEADER_INDEX), Write(LAST_INDEX), Reclaim, Save,
     ]
 };
 
@@ -88,6 +96,8 @@ fn command(index: u64, revision: Revision) -> Command {
     match index % 30 {
         _ if index == RAISE_INDEX => Command::RaiseFeatureLevel(FeatureLevel(1)),
         _ if index == COMPRESSION_INDEX => Command::RaiseFeatureLevel(COMPRESSION_FEATURE_LEVEL),
+        _ if index == TRANSFER_INDEX => Command::RaiseFeatureLevel(TRANSFER_FEATURE_LEVEL),
+        _ if index == TRANSFER_INDEX + 1 => Command::AssignHistory(7.try_into().unwrap()),
         0 => Command::Compact { revision: Revision(revision.0 - 4), physical: false },
         2 if is_raised => Command::Lease(LeaseCommand::Grant { id: lease, ttl: 60 }),
         5 | 16 | 19 if is_raised => Command::Put(PutOp { lease, ..write }),

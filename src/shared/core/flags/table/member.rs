@@ -96,6 +96,14 @@ pub(super) const KVORUM: &[Flag] = &[
         .releases(Releases::Kvorum)
         .range("0 turns the scrub off")
         .help("Rate at which the member verifies its files in the background."),
+    Flag::uint("kvorum-transfer-bytes-per-second", "268435456")
+        .releases(Releases::Kvorum)
+        .range("0 means no limit")
+        .help("Rate at which the member sends data files to each peer, for a snapshot, a repair or a restore."),
+    Flag::text("kvorum-seed-dir", "").releases(Releases::Kvorum).help(
+        "Old data directory of any member of this cluster, or a copy of one. A new member copies from it the records \
+         that the leader confirms, and fetches only the rest. The directory is only read.",
+    ),
     Flag::text("kvorum-service-credentials-file", "").releases(Releases::Kvorum).help(
         "File with the hashes of service credentials, one per line: operator sha256:HEX or backup \
          sha256:HEX. The operator credential acts as root, and is required for bootstrap grants and managed \
