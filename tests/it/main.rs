@@ -54,6 +54,7 @@ mod tls;
 mod tls_operator;
 mod top;
 mod traces;
+mod transfer;
 mod undo_apiserver;
 mod walk_through;
 mod watch;

@@ -222,7 +222,10 @@ fn a_restore_killed_while_loading_starts_again() {
         let client = local.client(&[0]);
         until("the first records", SETTLES_WITHIN, async || {
             let status = client.call(&kvorum::proto::kvorumpb::StatusRequest {}).await;
-            holds(status.as_ref().is_ok_and(|status| status.loaded_records > 0), &status)
+            holds(
+                status.as_ref().is_ok_and(|status| status.build.is_some_and(|build| build.records > 0)),
+                &status,
+            )
         })
         .await;
         kill(pid_of(&local.folder.join("jobs/db-restore")));

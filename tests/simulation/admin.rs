@@ -131,7 +131,8 @@ fn finish_step(world: &mut World, done: Replacement) {
     let (event, next) = match done.step {
         Step::Add => {
             let allowed_level = world.machines[&done.old].allowed_level;
-            world.machines.insert(done.new, Machine::new(&world.config, allowed_level));
+            let seed = (!done.old.is_multiple_of(3)).then(|| world.machines[&done.old].disk.fs.copy_all());
+            world.machines.insert(done.new, Machine { seed, ..Machine::new(&world.config, allowed_level) });
             ("member added", Some(if done.as_learner { Step::Promote } else { Step::AwaitVote }))
         }
         Step::Promote | Step::AwaitVote => {

@@ -17,6 +17,7 @@ mod damage;
 mod disk;
 mod faults;
 mod history;
+mod imports;
 mod leases;
 mod lifecycle;
 mod member;

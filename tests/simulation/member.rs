@@ -15,9 +15,10 @@ use kvorum_core::recovery::Epoch;
 use kvorum_core::types::{ClusterId, MemberId};
 use kvorum_raft::{
     CheckpointFetch, FeatureLevels, Handle, Names, OnApplied, PeerStream, Resources, Simulator, Start,
-    StartError,
+    StartError, TransferOptions,
 };
 use kvorum_state::apply::{Applier, State};
+use kvorum_state::engine::Seed;
 use kvorum_state::watch::Hub;
 use kvorum_storage::Checkpoints;
 use kvorum_storage::fs::Fs;
@@ -32,7 +33,7 @@ use crate::disk::{SNAP_DIRECTORY, WAL_DIRECTORY};
 use crate::network::{self, PORT, Stream};
 use crate::trace::{self, count};
 use crate::world::{Exit, Id, Serving, config, machine, millis, pausable, random, world};
-use crate::{admin, clients, copies, disk};
+use crate::{admin, clients, copies, disk, imports};
 
 /// How often a process checks for instructions from the simulator.
 pub(crate) const POLL_INTERVAL: Duration = millis(100);
@@ -120,6 +121,8 @@ pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Resul
     let (wal, recovered, batcher) =
         Wal::open_without_thread(Arc::clone(&fs), wal, options, move || notify.notify_one())?;
     spawn_local(pausable(id, write_wal(id, batcher, pushed)));
+    let seed = machine(id, |machine| machine.seed.clone())
+        .map(|fs| Seed(Checkpoints::existing_on(Arc::new(fs), snap)));
     Ok(Start {
         me: MemberId(copies::member_on(id)),
         cluster: ClusterId(1),
@@ -142,6 +145,8 @@ pub(crate) fn options(id: Id, fs: Arc<dyn Fs>, wal: &Path, snap: &Path) -> Resul
         peer_urls: network::peer_urls(network::current_ip(id)),
         strict_peer_urls: config.is_strict,
         scrub_bytes_per_second: config.scrub_bytes_per_second,
+        // A low rate cuts even a small store into parts, between which a fault can strike.
+        transfer: TransferOptions { bytes_per_second: 200 << 10, seed },
         names: Names::by(|_| async { Err(io::ErrorKind::NotFound.into()) }),
         tls: kvorum_tls::Connector::default(),
         metrics: Metrics::new(false),
@@ -169,7 +174,7 @@ fn on_applied(id: Id, hub: Hub) -> OnApplied {
                 let is_serving = world.machines[&id].serving.is_some();
                 count(if is_serving { "snapshot installed" } else { "checkpoint restored" });
             }
-            if world.history.observe_applied(revision, events) {
+            if world.imports.is_none() && world.history.observe_applied(revision, events) {
                 world.leases.observe_events(events);
             }
         });
@@ -185,7 +190,10 @@ async fn serve(server: Server) -> Exit {
     spawn_local(pausable(id, count_reports(server.clone())));
     if copies::member_on(id) == id {
         spawn_local(pausable(id, admin::run(server.clone())));
-        clients::spawn(&server);
+        match world(|world| world.imports.is_some()) {
+            true => imports::spawn(&server),
+            false => clients::spawn(&server),
+        }
     } else {
         spawn_local(pausable(id, clients::write_through_copy(server.clone())));
     }

@@ -82,6 +82,21 @@ pub(crate) fn install() {
     std::panic::set_hook(Box::new(|panic| fail("panic", panic.to_string().replace('\n', " "))));
 }
 
+/// Counts the paths of a transfer that only a member's log shows.
+fn count_transfers(line: &str) {
+    for (text, unless, name) in [
+        (" reused_bytes=", " reused_bytes=0", "transfer reused stored blocks"),
+        (" seed_bytes=", " seed_bytes=0", "transfer copied from a seed"),
+        ("cannot store the snapshot", "free bytes", "snapshot interrupted"),
+        ("fetched the files of an import", "WARN", "files fetched for an adoption"),
+        ("fetched a later state", "WARN", "later state fetched for an adoption"),
+    ] {
+        if line.contains(text) && !line.contains(unless) {
+            count(name);
+        }
+    }
+}
+
 struct MemberLogs;
 
 impl<S: Subscriber> Layer<S> for MemberLogs {
@@ -102,6 +117,7 @@ impl<S: Subscriber> Layer<S> for MemberLogs {
                 name => write!(line, " {name}={value:?}"),
             };
         });
+        count_transfers(&line);
         log(line);
     }
 }

@@ -13,6 +13,7 @@ use kvorum_core::feature::FeatureLevel;
 use kvorum_core::types::Revision;
 use kvorum_raft::{Status, Timing};
 use kvorum_state::apply::State;
+use kvorum_storage::fs_forgetful::Forgetful;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -23,6 +24,7 @@ use crate::copies::Copied;
 use crate::damage::Damage;
 use crate::disk::Disk;
 use crate::history::History;
+use crate::imports::Imports;
 use crate::leases::Leases;
 use crate::network::Network;
 use crate::space::{SMALL_DISK_BYTES, Space};
@@ -157,6 +159,8 @@ pub(crate) struct Machine {
     pub damage: Option<Damage>,
     /// Its reads may fail.
     pub was_damaged: bool,
+    /// A copy of the disk of the member that it replaces.
+    pub seed: Option<Forgetful>,
 }
 
 impl Machine {
@@ -194,6 +198,8 @@ pub(crate) struct World {
     pub leases: Leases,
     pub admin: Admin,
     pub space: Space,
+    /// Set if the cluster is a standby, which has importers in place of clients.
+    pub imports: Option<Imports>,
     /// The members that have yet to acknowledge a write in this liveness check.
     pub probing: BTreeSet<Id>,
     /// Counts the liveness checks.
@@ -236,6 +242,7 @@ impl World {
             leases: Leases::default(),
             admin: Admin::default(),
             space: Space::default(),
+            imports: None,
             probing: BTreeSet::new(),
             probe_round: 0,
             is_quiet: false,

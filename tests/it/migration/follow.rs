@@ -82,7 +82,8 @@ fn loading_continues_after_the_leader_is_killed() {
         // The importer starts with the first endpoint.
         cluster.hand_over_to(0).await;
         let follower = Migrate::new(bench, &etcd.client_url, &cluster.members).follow("");
-        wait_for_standby(&cluster.client(), |status| status.loaded_records > 2).await;
+        wait_for_standby(&cluster.client(), |status| status.build.is_some_and(|build| build.records > 2))
+            .await;
         cluster.members[0].kill();
         let status = follower.wait_for_revision(put(etcd.client(), "last", "v").await).await;
         assert_eq!(status.snapshots, 1);

@@ -3,7 +3,7 @@
 use kvorum::client::{Client, User, WatchStream};
 use kvorum::proto::{etcdserverpb as pb, kvorumpb, v3lockpb};
 use kvorum_core::transfer::FailureReason::{
-    ClusterAccessDenied, ConfirmationRequired, OutcomeUnknown, PromotionRefused, SwitchRefused,
+    ClusterAccessDenied, ConfirmationRequired, ImportRefused, OutcomeUnknown, PromotionRefused, SwitchRefused,
 };
 use kvorum_core::transfer::switch::{SwitchMode, SwitchStatus};
 use kvorum_core::types::{LeaseId, Revision};
@@ -262,6 +262,33 @@ fn forwarding_applies_the_permissions_of_the_source() {
         let is_denied =
             async || holds(error_of(&app, "app/a").await.contains("permission denied"), "no denial");
         until("the new permissions", PATIENCE, is_denied).await;
+    });
+}
+
+#[test]
+fn a_standby_keeps_its_copy_if_a_new_snapshot_does_not_fit() {
+    test(async |bench| {
+        let mut primary =
+            Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
+        let flags = vec!["--kvorum-standby".into(), "--quota-backend-bytes=2000000".into()];
+        let target =
+            Cluster::form(bench, Plan { members: 1, flags, ..Plan::default() }).await.members.remove(0);
+        put(primary.client(), "kept", "").await;
+        let (_, copied) = contents(primary.client()).await;
+        let migrate = Migrate::new(bench, &primary.client_url, std::slice::from_ref(&target));
+        let follower = migrate.follow("--standby");
+        follower
+            .wait_for(|status| status.switch.as_ref().is_some_and(|switch| switch.synced_at.is_some()))
+            .await;
+        drop(follower);
+        for index in 0..6 {
+            let revision = put(primary.client(), &format!("large/{index}"), vec![index; 500_000]).await;
+            primary.client().compact(&pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        }
+        migrate.spawn("follow --standby").assert_fails(ImportRefused, "has kept its old copy").await;
+        primary.kill();
+        assert!(step(&migrate, "failover --accept-loss-after=2").await.failed_over);
+        assert_eq!(contents(target.client()).await.1, copied);
     });
 }
 

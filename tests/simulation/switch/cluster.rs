@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::feature::FeatureLevel;
-use kvorum_core::membership::AlarmKind;
+use kvorum_core::membership::{AlarmKind, Member};
 use kvorum_core::reason::{REASON_HEADER, ReasonCode};
-use kvorum_core::types::{LeaseId, LogIndex, Term};
-use kvorum_proto::{etcdserverpb as pb, mvccpb};
+use kvorum_core::types::{LeaseId, LogIndex, MemberId, Term};
+use kvorum_proto::{etcdserverpb as pb, kvorumpb, mvccpb};
 use kvorum_state::apply::{Applier, Command, Envelope, Outcome, ProposalId, Rejection, State, codec};
 use kvorum_state::lease::LeaseCommand;
 use kvorum_state::mvcc::{EventKind, KeyValue};
+use kvorum_state::standby::{FileBuilder, Refusal};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -24,6 +25,8 @@ pub(crate) struct Cluster {
     /// Every revision that was applied, whatever is compacted.
     pub(crate) history: History,
     deadlines: BTreeMap<i64, Instant>,
+    /// The build in progress, by its ID.
+    builder: Option<(u64, FileBuilder)>,
     pub(crate) term: u64,
     /// Changes when all connections break.
     pub(crate) boot: u64,
@@ -74,7 +77,8 @@ pub(crate) fn fold(history: &History, revision: i64) -> Vec<mvccpb::KeyValue> {
 
 impl Cluster {
     pub(crate) fn new(id: u64) -> Cluster {
-        let applier = Applier::new();
+        let mut applier = Applier::new();
+        applier.apply_membership(LogIndex(1), Term(1), vec![Member { id: MemberId(1), ..Member::default() }]);
         let (state, (history, deadlines)) = (applier.state(), Default::default());
         let mut cluster = Cluster {
             id,
@@ -82,6 +86,7 @@ impl Cluster {
             state,
             history,
             deadlines,
+            builder: None,
             term: 1,
             boot: 0,
             is_down: false,
@@ -138,6 +143,23 @@ impl Cluster {
         }
         self.start_timers();
         applied.outcome.map_err(to_status)
+    }
+
+    pub(crate) fn builder(&mut self, id: u64) -> Result<&mut FileBuilder, Refusal> {
+        let build = self.state.import().unwrap_or_default().require_build(id)?;
+        self.builder.take_if(|(current, _)| *current != id);
+        Ok(&mut self.builder.get_or_insert_with(|| (id, FileBuilder::new(build))).1)
+    }
+
+    /// Returns the step that must be applied next. The simulation of Raft covers how the files reach a quorum.
+    pub(crate) fn finish_build(
+        &mut self,
+        request: kvorumpb::AdoptRequest,
+    ) -> Result<kvorumpb::Adoption, Refusal> {
+        let files = self.builder(request.build)?.finish(&request)?;
+        let digest = files.digest();
+        self.applier.provide_files(files);
+        Ok(kvorumpb::Adoption { request: Some(request), digest, holders: vec![1] })
     }
 
     pub(crate) fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {

@@ -344,8 +344,20 @@ fn call_standby(world: &mut World, peer: Peer, method: &str, message: Bytes) -> 
             return Ok(kvorumpb::ScanResponse { header: None, kvs, more: false }.encode_to_vec());
         }
         "Begin" => Request::Begin(decode(message)),
-        "Load" => Request::Load(decode(message)),
-        "Follow" => Request::Follow(decode(message)),
+        "Prepare" => Request::Prepare(decode(message)),
+        "Build" => {
+            let request: kvorumpb::BuildRequest = decode(message);
+            let pushed = world.target.builder(request.build).and_then(|builder| builder.push(&request));
+            pushed.map_err(|refusal| to_status(refusal.into()))?;
+            return Ok(describe(world, peer).encode_to_vec());
+        }
+        "Adopt" => {
+            let request: kvorumpb::AdoptRequest = decode(message);
+            if world.import().has_adopted(request.build) {
+                return Ok(describe(world, peer).encode_to_vec());
+            }
+            Request::Adopt(world.target.finish_build(request).map_err(|refusal| to_status(refusal.into()))?)
+        }
         "Replay" => Request::Replay(decode(message)),
         "Compact" => Request::Compact(decode(message)),
         "Promote" => Request::Promote(decode(message)),
@@ -396,6 +408,8 @@ fn describe(world: &World, peer: Peer) -> kvorumpb::StandbyStatus {
         compact_revision: target.compacted().max(0),
         loaded_records: import.loaded_records,
         switch: import.switch.map(|switch| switch.describe(&target.state.auth())),
+        build: import.build.map(|build| kvorumpb::BuildStatus { id: build.id, beat: build.beat, records: 0 }),
+        adopted_build: import.adopted.map_or(0, |adopted| adopted.build),
         feature_level: Some(target.state.feature_level().0),
         ..Default::default()
     }
