@@ -27,6 +27,8 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// A stream that has just ended, or a response on its way to a member, is gone after this many samples.
 const SAMPLES: usize = 4;
+/// The median of this many commits stands for the source's commit time.
+const COMMIT_SAMPLES: usize = 9;
 /// The shortest window if the follower has seen a direct write within this time.
 const WINDOW_AFTER_WRITE: Duration = Duration::from_secs(5);
 /// A lease that has run out is revoked within this many milliseconds.
@@ -296,17 +298,19 @@ async fn judge_rate(
     elapsed: Duration,
 ) -> Result<Option<Finding>, TransferError> {
     // AuthStatus goes through the source's log, as a write does.
-    let mut commit_time = Duration::MAX;
-    for _ in 0..SAMPLES {
+    let mut times = [Duration::ZERO; COMMIT_SAMPLES];
+    for time in &mut times {
         let sent = Instant::now();
         source::auth_status(member).await?;
-        commit_time = commit_time.min(sent.elapsed());
+        *time = sent.elapsed();
     }
+    times.sort();
+    let commit_time = times[COMMIT_SAMPLES / 2];
     let (rate, capacity) = (revisions as f64 / elapsed.as_secs_f64(), mirror::estimate_capacity(commit_time));
     Ok((rate > capacity).then(|| {
         Hazard::WriteRate.finding(format!(
-            "the source creates {rate:.0} revisions a second, but the way back carries about {capacity:.0}, so it \
-             would fall behind; switch at a quieter time, and run the follower near the source"
+            "the source creates {rate:.0} revisions a second, but the way back may carry only {capacity:.0}, so it \
+             could fall behind; switch at a quieter time, and run the follower near the source"
         ))
     }))
 }

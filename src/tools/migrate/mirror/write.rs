@@ -21,13 +21,18 @@ const LONG_RUN: usize = 32;
 const SEND_INTERVALS: [Duration; 2] = [Duration::from_micros(10), Duration::from_millis(25)];
 /// The runtime's timer counts whole milliseconds, so shorter pauses take a thread.
 const TIMER_MIN: Duration = Duration::from_millis(2);
+/// In revisions a second. A release build has carried 441 on two shared cores.
+const CAPACITY_MAX: f64 = 300.0;
 /// The TTL of a lease that has ended in the target before its keys are mirrored.
 const ENDED_LEASE_TTL: i64 = 60;
 pub(super) const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
-/// Returns about how many revisions a second reach a source that commits one write in this time.
+/// Returns how many revisions a second can be expected to reach a source that commits one write in this time.
+///
+/// It counts one revision per commit, because chains do not overlap, and only the first transaction of each is sure to
+/// succeed. The others can lose their order, and a deletion can end the chain.
 pub(crate) fn estimate_capacity(commit_time: Duration) -> f64 {
-    (4.0 / commit_time.as_secs_f64()).min(1000.0)
+    (1.0 / commit_time.as_secs_f64()).min(CAPACITY_MAX)
 }
 
 /// etcd runs each request in its own goroutine, so requests that arrive together lose their order. The distance that
@@ -189,4 +194,16 @@ fn is_permanent(error: &Error) -> bool {
     };
     matches!(error.code(), Some(Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange))
         && error.text().is_some_and(is_about_request)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_estimate_stays_below_the_measured_rate_and_counts_on_no_pipelining() {
+        let estimates =
+            [0, 1, 5, 50].map(|millis| estimate_capacity(Duration::from_millis(millis)).round() as u64);
+        assert_eq!(estimates, [300, 300, 200, 20]);
+    }
 }
