@@ -7,6 +7,7 @@ mod common;
 #[expect(dead_code, reason = "shared with tests/it")]
 mod local;
 
+mod backup;
 mod operator;
 mod server;
 
