@@ -2,7 +2,7 @@
 //!
 //! Every write is guarded by the key's revision in the plan. So a transaction can be sent again if its outcome is
 //! unknown, and so can a whole plan. A key that fails its guard is done if it has the desired value, and is otherwise
-//! a conflict.
+//! a conflict. If the plan creates keys, a watch runs beside the writes; see `creations`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,16 +15,15 @@ use kvorum_transfer::feed::is_denied;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::cluster::{Cluster, is_too_large};
-use crate::{Drift, Plan, Result, State, Undo, Version, Write};
+use crate::cluster::{Cluster, RETRY_DELAY, RETRY_TIME, is_too_large};
+use crate::creations::{Creation, Creations};
+use crate::{Drift, Kind, Plan, Result, State, Undo, Version, Write};
 
 /// A third of etcd's default limit. A larger value is sent alone.
 const TRANSACTION_BYTES: u64 = 512 << 10;
-const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Outlasts an election or the restart of a member.
-const RETRY_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
@@ -42,6 +41,9 @@ pub struct Report {
     pub already_done: usize,
     /// The keys that changed after the plan was made.
     pub conflicts: Vec<Bytes>,
+    /// The conflicts that were found only after the undo had created their keys, and that it has deleted again.
+    #[doc(hidden)]
+    pub taken_back: Vec<Bytes>,
     /// The keys whose guarded write exceeds the request limit.
     pub too_large: Vec<Bytes>,
     /// How many keys of the destination changed after the plan was made, but have no write in it.
@@ -73,34 +75,56 @@ pub async fn apply(
 ) -> Result<()> {
     let mut queue = VecDeque::new();
     for write in &plan.writes {
-        match drift.0.remove(&write.key) {
+        match drift.changes.remove(&write.key) {
+            // An interrupted run may have overwritten that deletion.
+            Some(_) if write.kind() == Kind::Created && drift.deleted.contains(&write.key) => {
+                report.conflicts.push(write.key.clone());
+            }
             Some(change) => report.add_changed(write, Some(&change)),
             None => queue.push_back(write),
         }
     }
-    report.changed_outside_plan = drift.0.len();
+    report.changed_outside_plan = drift.changes.len();
     let per_second = pace.keys_per_second.and_then(|rate| usize::try_from(rate).ok());
+    let (range, cluster) = (undo.destination.range(), &undo.target().cluster);
+    let creates_keys = queue.iter().any(|write| write.kind() == Kind::Created);
+    let (deletion_sender, deletions) = mpsc::unbounded_channel();
+    let (revision_sender, watched) = watch::channel(drift.last_revision);
+    let observe = |version: Version| {
+        revision_sender.send_replace(version.revision);
+        if version.kind() == Kind::Deleted && plan.creates(&version.key) {
+            let _ = deletion_sender.send(version);
+        }
+    };
     let mut writer = Writer {
-        cluster: &undo.target().cluster,
+        cluster,
+        creations: Creations::default(),
+        deletions,
+        watched,
         values: &plan.desired,
         queue,
         keys_max: pace.keys_per_transaction.min(per_second.unwrap_or(usize::MAX)).max(1),
         bytes_max: TRANSACTION_BYTES,
     };
-    let mut next_start = Instant::now();
-    while !writer.queue.is_empty() {
-        sleep_until(next_start).await;
-        let (start, batch) = (Instant::now(), writer.next_batch());
-        let pause = pace.keys_per_second.map_or(0.0, |rate| batch.len() as f64 / rate as f64);
-        next_start = start + Duration::from_secs_f64(pause);
-        writer.send(batch, report).await?;
-        progress(report.handled() as u64, plan.writes.len() as u64);
+    let progress = |handled: usize| progress(handled as u64, plan.writes.len() as u64);
+    tokio::select! {
+        biased;
+        error = cluster.follow(&range, drift.last_revision, observe), if creates_keys => {
+            Err(error.reason.error(format!(
+                "the watch for conflicts failed, so the keys created after revision {} are not checked: {error}",
+                *revision_sender.borrow()
+            )))
+        }
+        result = writer.run(pace, report, progress) => result,
     }
-    Ok(())
 }
 
 struct Writer<'a> {
     cluster: &'a Cluster,
+    creations: Creations,
+    /// The deletions of keys that the plan creates, up to the revision `watched`.
+    deletions: mpsc::UnboundedReceiver<Version>,
+    watched: watch::Receiver<i64>,
     values: &'a State,
     queue: VecDeque<&'a Write>,
     keys_max: usize,
@@ -108,6 +132,46 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
+    async fn run(&mut self, pace: Pace, report: &mut Report, progress: impl Fn(usize)) -> Result<()> {
+        let mut next_start = Instant::now();
+        while !self.queue.is_empty() {
+            sleep_until(next_start).await;
+            self.check_deletions(report).await?;
+            let (deleted, batch): (Vec<_>, Vec<_>) =
+                self.next_batch().into_iter().partition(|write| self.creations.is_deleted(&write.key));
+            report.conflicts.extend(deleted.iter().map(|write| write.key.clone()));
+            let pause = pace.keys_per_second.map_or(0.0, |rate| batch.len() as f64 / rate as f64);
+            next_start = Instant::now() + Duration::from_secs_f64(pause);
+            if !batch.is_empty() {
+                self.send(batch, report).await?;
+            }
+            progress(report.handled());
+        }
+        // The last creation is an event too, so the watch reaches it without a progress notification.
+        let last = self.creations.last_revision;
+        self.watched.wait_for(|revision| *revision >= last).await.expect("the sender outlives the writer");
+        self.check_deletions(report).await
+    }
+
+    /// Reports the creations that have overwritten a client's deletion, and takes the undo's own back.
+    async fn check_deletions(&mut self, report: &mut Report) -> Result<()> {
+        while let Ok(Version { key, revision, .. }) = self.deletions.try_recv() {
+            let Some(creation) = self.creations.add_deletion(&key, revision) else { continue };
+            report.conflicts.push(key.clone());
+            if !creation.is_own {
+                report.already_done -= 1;
+                continue;
+            }
+            report.written -= 1;
+            let deletion = Write { key, expected_revision: creation.revision, desired: None };
+            let request = transaction(&[&deletion], self.values)?;
+            if retry(async || self.cluster.client.txn(&request).await).await.map_err(write_error)?.succeeded {
+                report.taken_back.push(deletion.key);
+            }
+        }
+        Ok(())
+    }
+
     fn next_batch(&mut self) -> Vec<&'a Write> {
         let mut bytes = 0;
         let fitting = self.queue.iter().take(self.keys_max).take_while(|write| {
@@ -124,6 +188,10 @@ impl<'a> Writer<'a> {
         let again = match retry(async || self.cluster.client.txn(&request).await).await {
             Ok(response) if response.succeeded => {
                 report.written += batch.len();
+                let revision = response.header.unwrap_or_default().revision;
+                for write in batch.iter().filter(|write| write.kind() == Kind::Created) {
+                    self.creations.add(write.key.clone(), Creation { revision, is_own: true });
+                }
                 Vec::new()
             }
             Ok(response) => self.sort_out(batch, &response, report).await?,
@@ -147,7 +215,7 @@ impl<'a> Writer<'a> {
 
     /// Reports the writes whose guards failed, and returns the others.
     async fn sort_out(
-        &self,
+        &mut self,
         batch: Vec<&'a Write>,
         response: &pb::TxnResponse,
         report: &mut Report,
@@ -166,6 +234,12 @@ impl<'a> Writer<'a> {
                 let current =
                     retry(async || self.cluster.get(&write.key, 0).await).await.map_err(write_error)?;
                 report.add_changed(write, current.as_ref());
+                if write.kind() == Kind::Created
+                    && write.is_done(current.as_ref())
+                    && let Some(Version { key, revision, .. }) = current
+                {
+                    self.creations.add(key, Creation { revision, is_own: false });
+                }
             }
         }
         if unchanged.len() == count {

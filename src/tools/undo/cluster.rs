@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
+use jiff::Timestamp;
 use kvorum_backup::past::{KeyRange, from_event};
 use kvorum_client::{Client, Code, Error};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
@@ -12,6 +14,7 @@ use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_transfer::feed::{Position, is_denied};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::continuity::parse_start_time;
 use crate::{Coverage, Result, Searched, Source, Version};
 
 const PAGE_BYTES: usize = 4 << 20;
@@ -26,6 +29,10 @@ const RESPONSE_BYTES_MAX: usize = 32 << 20;
 const SILENCE: Duration = Duration::from_millis(250);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const RECONNECTS_MAX: usize = 5;
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Outlasts an election or the restart of a member.
+pub(crate) const RETRY_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Cluster {
     pub client: Client,
@@ -57,6 +64,18 @@ impl Cluster {
 
     pub(crate) async fn head(&self) -> Result<Position> {
         self.probe_at(0).await.map(position).map_err(read_error)
+    }
+
+    /// Returns a time since which one of the endpoints has run, if any serves its metrics.
+    pub(crate) async fn read_start_time(&self) -> Option<Timestamp> {
+        let request = pb::RangeRequest { key: self.probe.clone(), count_only: true, ..Default::default() };
+        let read = async |member: Client| {
+            // A member that was left over from before a rollback has no quorum for this read.
+            self.start.check_precedes(position(member.range(&request).await.ok()?)).ok()?;
+            parse_start_time(&String::from_utf8_lossy(&member.http_get("/metrics").await.ok()?.body))
+        };
+        let client = self.client.clone().patient(false).with_call_timeout(MEMBER_TIMEOUT);
+        join_all(client.each().map(read)).await.into_iter().flatten().min()
     }
 
     async fn probe_at(&self, revision: i64) -> Result<pb::RangeResponse, Error> {
@@ -157,6 +176,33 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Visits every change after `reached` in order, and returns only if it cannot.
+    pub(crate) async fn follow(
+        &self,
+        range: &KeyRange,
+        mut reached: i64,
+        mut visit: impl FnMut(Version),
+    ) -> TransferError {
+        let mut outage: Option<(i64, Instant)> = None;
+        loop {
+            // A compaction removes the deletions of its own revision, and a watch from there does not report that.
+            let result = match self.probe_at(reached).await {
+                Ok(_) => self.watch(range, &mut reached, i64::MAX, &mut visit).await,
+                Err(error) if is_compacted(&error) => Err(Break::Compacted(reached)),
+                Err(error) => Err(error.into()),
+            };
+            let Err(Break::Failed(error)) = result else {
+                return unavailable(format!("revision {reached} has been compacted"));
+            };
+            outage = outage.filter(|(revision, _)| *revision == reached);
+            let (_, since) = outage.get_or_insert((reached, Instant::now()));
+            if !error.reason.is_transient() || since.elapsed() > RETRY_TIME {
+                return error;
+            }
+            sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Visits whole revisions after `reached`, and advances it up to `last`.

@@ -1,13 +1,16 @@
 //! Reads the past of keys, and returns a prefix to an earlier point.
 //!
 //! A [`Past`] reads from the `cluster` while that has the revisions, and otherwise from a backup `store`, which is local
-//! or at the other end of a stream. `lineage` decides which histories in the store are the cluster's.
+//! or at the other end of a stream. `lineage` decides which histories in the store can be the cluster's, and
+//! `continuity` which of their revisions are proven to be.
 //! `history` lists versions, and `diff` compares two states. `plan` turns such a difference into guarded writes, and
-//! `apply` sends them.
+//! `apply` sends them. `creations` finds the conflicts that their guards cannot see.
 
 mod apply;
 mod cluster;
+mod continuity;
 mod coverage;
+mod creations;
 mod diff;
 mod history;
 mod lineage;

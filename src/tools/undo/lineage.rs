@@ -1,9 +1,10 @@
-//! Decides which histories in a store hold the past of a running cluster.
+//! Decides which histories in a store can hold the past of a running cluster.
 //!
 //! An equal identity is not enough: a cluster that was recreated, or started from older volumes, reuses revisions. So
-//! the last writes of each candidate are compared with the cluster. A compaction can remove all of that evidence. The
-//! history is then used with a warning, unless another candidate makes the choice ambiguous.
+//! the last writes of each candidate are compared with the cluster. That can rule a history out, but a compaction can
+//! remove all that differs. So `continuity` must still prove each revision that is read.
 
+use jiff::Timestamp;
 use kvorum_backup::past::Outline;
 use kvorum_core::transfer::FailureReason as Reason;
 
@@ -24,8 +25,8 @@ pub(crate) enum Evidence {
 pub(crate) struct Branch {
     pub outline: Outline,
     pub last: i64,
-    /// Later revisions could be of a fork.
-    pub proven: i64,
+    /// The cluster shows none of the history's later puts.
+    pub compared: i64,
 }
 
 /// Returns whether one history can have both `stored`, and `found` for the same key at that revision or a later one.
@@ -41,10 +42,10 @@ fn can_follow(stored: &Version, found: &Version) -> bool {
 /// `found` is the cluster's version of each stored record's key: at the record's revision, or at `compacted` if that is
 /// later.
 pub(crate) fn weigh(comparisons: &[(Version, Option<Version>)], last_put: i64, compacted: i64) -> Evidence {
-    let mut proven = 0;
+    let mut compared = 0;
     for (stored, found) in comparisons {
         match found {
-            Some(found) if found == stored => proven = proven.max(stored.revision),
+            Some(found) if found == stored => compared = compared.max(stored.revision),
             Some(found) if !can_follow(stored, found) => return Evidence::Differs,
             None if stored.kind() != Kind::Deleted && stored.revision >= compacted => {
                 return Evidence::Differs;
@@ -52,7 +53,22 @@ pub(crate) fn weigh(comparisons: &[(Version, Option<Version>)], last_put: i64, c
             _ => {}
         }
     }
-    if proven > 0 && proven == last_put { Evidence::Confirmed } else { Evidence::UpTo(proven) }
+    if compared > 0 && compared == last_put { Evidence::Confirmed } else { Evidence::UpTo(compared) }
+}
+
+/// Drops the histories that ended before the cluster `started`, and from which a backup since was found to differ.
+/// The cluster may have repeated their last writes afterwards.
+pub(crate) fn drop_discarded(candidates: &mut Vec<(&Outline, Evidence)>, started: Timestamp) {
+    let mut current = candidates.clone();
+    current.retain(|(history, evidence)| history.last_time >= started && *evidence != Evidence::Differs);
+    candidates.retain(|(old, _)| {
+        old.last_time >= started
+            || !current.iter().any(|(own, _)| own.distinct_from.contains(&old.id) && !continues(own, old))
+    });
+}
+
+fn continues(child: &Outline, parent: &Outline) -> bool {
+    child.ancestors.iter().any(|(id, _)| *id == parent.id)
 }
 
 /// Returns the cluster's own histories and their ancestors, oldest first.
@@ -61,19 +77,17 @@ pub(crate) fn choose(
     candidates: &[(&Outline, Evidence)],
     restored_from: Option<(String, i64)>,
 ) -> Result<Vec<Branch>> {
-    let continues =
-        |child: &Outline, parent: &Outline| child.ancestors.iter().any(|(id, _)| *id == parent.id);
     let possible: Vec<_> = candidates.iter().filter(|(_, evidence)| *evidence != Evidence::Differs).collect();
-    let (confirmed, mut unproven): (Vec<_>, Vec<_>) =
+    let (confirmed, mut unconfirmed): (Vec<_>, Vec<_>) =
         possible.iter().copied().partition(|(_, evidence)| *evidence == Evidence::Confirmed);
-    unproven.retain(|(history, _)| {
+    unconfirmed.retain(|(history, _)| {
         let is_replaced =
             |later: &Outline| later.distinct_from.contains(&history.id) || continues(later, history);
         confirmed.iter().all(|(own, _)| continues(history, own))
             && !possible.iter().any(|(later, _)| is_replaced(later))
     });
-    if unproven.len() > 1 {
-        let ids: Vec<_> = unproven.iter().map(|(history, _)| history.id.as_str()).collect();
+    if unconfirmed.len() > 1 {
+        let ids: Vec<_> = unconfirmed.iter().map(|(history, _)| history.id.as_str()).collect();
         return Err(Reason::AmbiguousHistory.error(format!(
             "the store has several histories that could be this cluster's; select one with --history: {}",
             ids.join(", ")
@@ -81,9 +95,9 @@ pub(crate) fn choose(
     }
     let mut branches = Vec::new();
     let mut ancestors = Vec::from_iter(restored_from);
-    for (history, evidence) in confirmed.into_iter().chain(unproven) {
-        let proven = if let Evidence::UpTo(revision) = evidence { revision } else { i64::MAX };
-        branches.push(Branch { outline: (*history).clone(), last: i64::MAX, proven });
+    for (history, evidence) in confirmed.into_iter().chain(unconfirmed) {
+        let compared = if let Evidence::UpTo(revision) = evidence { revision } else { i64::MAX };
+        branches.push(Branch { outline: (*history).clone(), last: i64::MAX, compared });
         ancestors.extend(history.ancestors.iter().cloned());
     }
     let mut next = 0;
@@ -92,7 +106,7 @@ pub(crate) fn choose(
         let is_new = last > 0 && branches.iter().all(|branch| branch.outline.id != id);
         if let Some(outline) = all.iter().find(|outline| is_new && outline.id == id) {
             ancestors.extend(outline.ancestors.iter().map(|(id, shared)| (id.clone(), last.min(*shared))));
-            branches.push(Branch { outline: outline.clone(), last, proven: i64::MAX });
+            branches.push(Branch { outline: outline.clone(), last, compared: i64::MAX });
         }
     }
     branches.sort_by_key(|branch| (branch.last, branch.outline.last_revision));
@@ -132,6 +146,17 @@ mod tests {
         outline.ancestors = ancestors.iter().map(|(id, revision)| (id.to_string(), *revision)).collect();
         outline.distinct_from = distinct_from.iter().map(ToString::to_string).collect();
         outline
+    }
+
+    #[test]
+    fn a_history_since_the_start_outweighs_a_repeated_write() {
+        let (old, mut new) = (outline("a", &[], &[]), outline("b", &[], &["a"]));
+        new.last_time = Timestamp::from_second(20).unwrap();
+        for (started, first) in [(0, "a"), (10, "b"), (30, "a")] {
+            let mut candidates = vec![(&old, Evidence::Confirmed), (&new, Evidence::UpTo(0))];
+            drop_discarded(&mut candidates, Timestamp::from_second(started).unwrap());
+            assert_eq!(candidates[0].0.id, first);
+        }
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! The past of one cluster: its own revisions, and those in a store once it has compacted them.
 //!
 //! A read is exact or fails. The store is opened only if the cluster cannot answer, so permissions on the keys are
-//! enough until then.
+//! enough until then. A stored revision that may be from before a rollback fails an undo, and is otherwise read with a
+//! warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
@@ -14,14 +16,21 @@ use kvorum_client::Client;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_transfer::feed::is_denied;
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, is_compacted, read_error};
+use crate::continuity::{self, Period, UPLOAD_INTERVAL_MAX};
 use crate::lineage::{self, Branch, Evidence};
 use crate::store::{Item, Request};
 use crate::{Coverage, Keys, Kind, Received, Result, Revisions, Searched, State, Store, Version};
 
 const CONCURRENT_READS: usize = 8;
 const RECENT: SignedDuration = SignedDuration::from_mins(1);
+/// How long an archiver may take to show that it still follows a cluster that has just started.
+const RESUME_TIME: Duration = Duration::from_secs(10);
+/// The wait for an upload that would only avoid a warning.
+const BRIEF_WAIT: Duration = Duration::from_secs(3);
+const LISTING_INTERVAL: Duration = Duration::from_secs(1);
 /// More would not fit in a message.
 const LISTED_MAX: usize = 3;
 
@@ -38,12 +47,20 @@ pub struct Past {
     /// The history that the user selected. It need not be the cluster's.
     selected: Option<String>,
     lineage: Option<Result<Rc<Lineage>>>,
+    /// What is read will be written, so a revision that is not proven to be the cluster's is refused.
+    pub(crate) needs_proof: bool,
+    /// The result of waiting for an upload, by history.
+    awaited: BTreeMap<String, Period>,
+    opened: Timestamp,
     scratch: PathBuf,
     pub warnings: Vec<String>,
 }
 
 struct Lineage {
     inventory: Inventory,
+    identity: ClusterIdentity,
+    /// A member has run since this time.
+    started: Option<Timestamp>,
     branches: Vec<Branch>,
     /// The selected history is not known to be the cluster's, so its revisions are read only from the store.
     is_foreign: bool,
@@ -59,7 +76,17 @@ impl Past {
         scratch: PathBuf,
     ) -> Result<Self> {
         let cluster = Cluster::open(client, &keys.range()).await?;
-        Ok(Self { cluster, store, selected: history, lineage: None, scratch, warnings: Vec::new() })
+        Ok(Self {
+            cluster,
+            store,
+            selected: history,
+            lineage: None,
+            needs_proof: false,
+            awaited: BTreeMap::new(),
+            opened: Timestamp::now(),
+            scratch,
+            warnings: Vec::new(),
+        })
     }
 
     /// Closes the store. Later reads use only the cluster.
@@ -138,9 +165,12 @@ impl Past {
             )));
         }
         state = self.read_stored(keys, revision).await?;
+        if self.selected.is_some() {
+            return Ok(state);
+        }
         self.cluster.read(&range, 0, |pair| check_consistent(&state, &Version::of(pair))).await?;
         // The selected keys may all be gone. Another old key can still show that the history is not the cluster's.
-        if self.lineage().await?.branches.iter().any(|branch| revision > branch.proven)
+        if self.lineage().await?.branches.iter().any(|branch| revision > branch.compared)
             && let Some(old) = self.cluster.find_key_older_than(revision).await?
             && !range.contains(&old.key)
         {
@@ -161,7 +191,7 @@ impl Past {
                 Err(error) if error.reason == Reason::TargetOutsideWindow => continue,
                 result => result?,
             }
-            self.note_use(branch, revision);
+            self.check_proven(branch, revision).await?;
             return Ok(state);
         }
         Err(lineage.refuse(format!("revision {revision} is neither in the cluster nor in the store")))
@@ -194,7 +224,7 @@ impl Past {
                     branch.last
                 )));
             }
-            self.note_use(branch, revision);
+            self.check_proven(branch, revision).await?;
             return Ok(revision);
         }
         let is_recent = Timestamp::now().duration_since(time) < RECENT;
@@ -237,8 +267,15 @@ impl Past {
             {
                 let (history, last) = (branch.outline.id.clone(), last.min(branch.last));
                 let request = Request::Changes { history, range: keys.range(), first, last };
-                let searched: Vec<Searched> = self.ask_versions(request, &mut *visit).await?;
-                self.note_use(branch, searched.last().map_or(0, |part| part.last));
+                let mut oldest = None;
+                let visit = |version: Version| {
+                    oldest.get_or_insert(version.revision);
+                    visit(version);
+                };
+                let searched: Vec<Searched> = self.ask_versions(request, visit).await?;
+                if let Some(revision) = searched.iter().map(|part| part.first).chain(oldest).min() {
+                    self.check_proven(branch, revision).await?;
+                }
                 coverage.add(searched);
             }
         }
@@ -260,7 +297,9 @@ impl Past {
                     revisions: missing.copied().collect(),
                 };
                 let found: BTreeMap<i64, Received> = self.ask(request, |_| Ok(())).await?;
-                self.note_use(branch, found.keys().next_back().copied().unwrap_or(0));
+                if let Some(revision) = found.keys().next() {
+                    self.check_proven(branch, *revision).await?;
+                }
                 times.extend(found);
             }
             Result::<()>::Ok(())
@@ -271,14 +310,71 @@ impl Past {
         times
     }
 
-    fn note_use(&mut self, branch: &Branch, revision: i64) {
-        if revision > branch.proven {
-            self.warn(format!(
-                "history {} in the store has this cluster's identity, but its last writes cannot be compared with the \
-                 cluster. If the cluster was recreated or rolled back since its last backup, the data is from before that, \
-                 so check it with `diff`. Otherwise, ignore this",
-                branch.outline.id
-            ));
+    /// Fails or warns if the history's revisions from this one on may be from before a rollback.
+    async fn check_proven(&mut self, branch: &Branch, revision: i64) -> Result<()> {
+        let (lineage, id) = (self.lineage().await?, &branch.outline.id);
+        if self.selected.as_ref() == Some(id) || self.prove(&lineage, branch, revision).await? {
+            return Ok(());
+        }
+        let cause = match lineage.started {
+            _ if !lineage.identity.may_own(&branch.outline) => {
+                format!(
+                    "no archive connects it to revision {}, from which the cluster continues",
+                    branch.last
+                )
+            }
+            Some(time) => format!("no archive connects it to the start of the members at about {time:.0}"),
+            None => {
+                "no archiver is extending it, and no endpoint shows its start time in /metrics".to_owned()
+            }
+        };
+        if self.needs_proof {
+            return Err(Reason::AmbiguousHistory.error(format!(
+                "cannot prove that the store's revision {revision} is this cluster's, because {cause}. A rollback may \
+                 have discarded it. Check the values with `diff`; to write them, add --history={id}"
+            )));
+        }
+        self.warn(format!(
+            "cannot prove that all data from history {id} is this cluster's, because {cause}. A rollback may have \
+             discarded it"
+        ));
+        Ok(())
+    }
+
+    async fn prove(&mut self, lineage: &Lineage, branch: &Branch, revision: i64) -> Result<bool> {
+        let (history, now) = (&branch.outline, Timestamp::now());
+        let proves_since = |start| Period::since(start, history, now).proves(history, revision);
+        if !lineage.identity.may_own(history) {
+            return Ok(continuity::find_fork_time(history, branch.last).is_some_and(proves_since));
+        }
+        if lineage.started.is_some_and(proves_since) {
+            return Ok(true);
+        }
+        if !self.awaited.contains_key(&history.id)
+            && let Some(end) = continuity::find_open_end(history, revision, self.opened)
+        {
+            let limit = match lineage.started {
+                _ if !self.needs_proof => BRIEF_WAIT,
+                Some(_) => RESUME_TIME,
+                None => UPLOAD_INTERVAL_MAX.unsigned_abs(),
+            };
+            let period = self.wait_for_upload(&history.id, end, limit).await?;
+            self.awaited.insert(history.id.clone(), period);
+        }
+        Ok(self.awaited.get(&history.id).is_some_and(|period| period.proves(history, revision)))
+    }
+
+    /// Waits for an archive to go beyond `end`, and to show the cluster after this command had connected.
+    async fn wait_for_upload(&mut self, id: &str, end: Timestamp, limit: Duration) -> Result<Period> {
+        let (start, deadline) = (self.opened.max(end) + Duration::from_micros(1), Instant::now() + limit);
+        loop {
+            let inventory: Inventory = self.ask(Request::Inventory, |_| Ok(())).await?;
+            let history =
+                inventory.histories.into_iter().find(|history| history.id == id).unwrap_or_default();
+            if history.windows.iter().any(|window| window.end_time >= start) || Instant::now() >= deadline {
+                return Ok(Period::since(start, &history, Timestamp::now()));
+            }
+            sleep(LISTING_INTERVAL).await;
         }
     }
 
@@ -323,9 +419,21 @@ impl Past {
                 candidates.push((history, self.compare(history).await?));
             }
         }
-        let is_foreign = selected.is_some() && !matches!(candidates[..], [(_, Evidence::Confirmed)]);
+        let started = self.cluster.read_start_time().await;
+        if let Some(started) = started {
+            lineage::drop_discarded(&mut candidates, started);
+        }
+        let is_foreign = match candidates[..] {
+            _ if selected.is_none() => false,
+            [(_, Evidence::Confirmed)] => false,
+            // The two have no revision in common, so an undo can take its later points from the cluster.
+            [(history, Evidence::UpTo(_))] if self.needs_proof => {
+                history.last_revision >= self.cluster.first_readable(1).await?
+            }
+            _ => true,
+        };
         let branches = match selected.filter(|_| is_foreign) {
-            None => lineage::choose(&inventory.histories, &candidates, identity.restored_from)?,
+            None => lineage::choose(&inventory.histories, &candidates, identity.restored_from.clone())?,
             Some(id) => {
                 let outline =
                     inventory.histories.iter().find(|history| history.id == id).ok_or_else(|| {
@@ -333,10 +441,10 @@ impl Past {
                             "the store has no history {id}; `kvorumctl backup list` shows the IDs"
                         ))
                     })?;
-                vec![Branch { outline: outline.clone(), last: i64::MAX, proven: i64::MAX }]
+                vec![Branch { outline: outline.clone(), last: i64::MAX, compared: i64::MAX }]
             }
         };
-        Ok(Lineage { inventory, branches, is_foreign })
+        Ok(Lineage { inventory, identity, started, branches, is_foreign })
     }
 
     /// Compares the last writes of a history with the cluster, as far as the user may read their keys.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 
 use crate::plan::Inputs;
-use crate::{Coverage, Filter, Keys, Past, PlanId, Point, Result, Revisions, Skip, State, Version, Write};
+use crate::{
+    Coverage, Filter, Keys, Kind, Past, PlanId, Point, Result, Revisions, Skip, State, Version, Write,
+};
 
 /// A request to make `destination` equal to `keys` at the point `to`.
 pub struct Undo {
@@ -31,12 +33,27 @@ pub struct Plan {
     pub skipped: Vec<Skip>,
 }
 
-/// The last change to each key of the destination since the plan's revision.
-pub struct Drift(pub(crate) BTreeMap<Bytes, Version>);
+impl Plan {
+    pub(crate) fn creates(&self, key: &Bytes) -> bool {
+        let found = self.writes.binary_search_by(|write| write.key.cmp(key));
+        found.is_ok_and(|index| self.writes[index].kind() == Kind::Created)
+    }
+}
+
+/// The changes to the destination in some revisions, such as those since the plan.
+#[derive(Default)]
+pub struct Drift {
+    /// The last change to each key.
+    pub(crate) changes: BTreeMap<Bytes, Version>,
+    /// The keys with a deletion, even if it is not their last change.
+    pub(crate) deleted: BTreeSet<Bytes>,
+    pub(crate) last_revision: i64,
+}
 
 impl Undo {
     /// Makes a new plan, or makes the one with this ID again.
     pub async fn plan(&mut self, confirmed: Option<PlanId>) -> Result<Plan> {
+        self.source.needs_proof = true;
         let start = self.target().cluster.start;
         let is_same_cluster = start.cluster_id == self.source.cluster.start.cluster_id;
         if is_same_cluster {
@@ -108,7 +125,7 @@ impl Undo {
             return Err(mismatch(plan.id));
         }
         match self.read_changes(revisions).await? {
-            (changes, true) => Ok(Drift(changes)),
+            (drift, true) => Ok(drift),
             (_, false) => Err(expired(plan.id.revision)),
         }
     }
@@ -118,22 +135,26 @@ impl Undo {
         if self.source.is_foreign().await? {
             return Ok(BTreeSet::new());
         }
-        let (changes, is_complete) = self.read_changes(revisions).await?;
+        let (drift, is_complete) = self.read_changes(revisions).await?;
         if !is_complete {
             self.source.warn(format!(
                 "some of {revisions} cannot be read, so the plan may create a key that was created and deleted again in them"
             ));
         }
-        Ok(changes.into_keys().collect())
+        Ok(drift.changes.into_keys().collect())
     }
 
-    /// Returns the last change to each key of the destination, and whether all revisions could be read.
-    async fn read_changes(&mut self, revisions: Revisions) -> Result<(BTreeMap<Bytes, Version>, bool)> {
-        let (keys, mut changes) = (self.destination.clone(), BTreeMap::<Bytes, Version>::new());
+    /// Also returns whether all revisions could be read.
+    async fn read_changes(&mut self, revisions: Revisions) -> Result<(Drift, bool)> {
+        let (keys, mut drift) =
+            (self.destination.clone(), Drift { last_revision: revisions.last, ..Drift::default() });
         let past = self.target();
         let mut add = |version: Version| {
-            if changes.get(&version.key).is_none_or(|known| known.revision <= version.revision) {
-                changes.insert(version.key.clone(), version);
+            if version.kind() == Kind::Deleted {
+                drift.deleted.insert(version.key.clone());
+            }
+            if drift.changes.get(&version.key).is_none_or(|known| known.revision <= version.revision) {
+                drift.changes.insert(version.key.clone(), version);
             }
         };
         let mut coverage = Coverage::new(revisions);
@@ -141,7 +162,7 @@ impl Undo {
         if !past.is_foreign().await? {
             past.search_store(&keys, &mut coverage, &mut add).await?;
         }
-        Ok((changes, coverage.gaps().is_empty()))
+        Ok((drift, coverage.gaps().is_empty()))
     }
 
     /// Returns the destination's cluster.

@@ -101,7 +101,7 @@ fn source_flags() -> impl Iterator<Item = Arg> {
     let own = [
         switch("cluster-only", "Do not read a store"),
         text("schedule", "", "Read only the backups and archive of this schedule"),
-        text("history", "", "Read this history of the store, even if it is another cluster's"),
+        text("history", "", "Read this history of the store, even if it is not proven to be this cluster's"),
     ];
     own.into_iter().chain(reader_flags())
 }

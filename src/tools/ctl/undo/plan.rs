@@ -114,6 +114,12 @@ impl<'a> View<'a> {
         for key in &report.conflicts {
             out.line(format!("conflict  {} (it changed after the plan was made)", output::key(key)))?;
         }
+        for key in &report.taken_back {
+            out.line(format!(
+                "reverted  {} (the undo created it after a client had deleted it)",
+                output::key(key)
+            ))?;
+        }
         for key in &report.too_large {
             out.line(format!("failed    {} (its transaction exceeds the request limit)", output::key(key)))?;
         }
@@ -150,6 +156,7 @@ impl<'a> View<'a> {
                 "written": report.written,
                 "alreadyDone": report.already_done,
                 "conflicts": keys(&report.conflicts),
+                "takenBack": keys(&report.taken_back),
                 "tooLarge": keys(&report.too_large),
                 "remaining": writes.len() - report.handled(),
                 "changedOutsidePlan": report.changed_outside_plan,

@@ -27,6 +27,9 @@ impl LocalStore {
     }
 
     pub(super) async fn answer(&mut self, request: Request, items: Sender<Item>) -> Result<Value> {
+        if matches!(request, Request::Inventory) {
+            self.reader = None;
+        }
         let reader = match &mut self.reader {
             Some(reader) => reader,
             none => {

@@ -28,7 +28,7 @@ const QUEUED_ITEMS: usize = 8;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Request {
-    /// Replies with an `Inventory`.
+    /// Lists the store again, and replies with an `Inventory`.
     Inventory,
     /// Sends the versions of some of the last writes, of any keys.
     Newest { history: String },

@@ -1,6 +1,8 @@
 //! `kvorumctl history`, `diff` and `undo`, each against Kvorum and etcd.
 
 mod cluster;
+mod races;
+mod rollback;
 mod store;
 
 use std::collections::BTreeMap;
@@ -93,6 +95,11 @@ fn on_both(flags: &[&str], test: impl AsyncFn(&Bench, Member)) {
             test(bench, member).await;
         });
     }
+}
+
+/// A member's start time is rounded, so a backup from its first two seconds could be from before it.
+async fn outlast_start() {
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
 }
 
 async fn set(member: &Member, key: &str, value: impl AsRef<[u8]>) -> i64 {

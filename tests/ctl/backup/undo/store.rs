@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
 use super::super::fixture::{Store, compact, delete, recreate, start};
-use super::{Ctl, columns, contents, on_both, set};
+use super::{Ctl, columns, contents, on_both, outlast_start, set};
 use crate::common::programs::program;
 
 #[test]
@@ -80,6 +80,7 @@ fn backups_alone_give_the_revisions_that_they_had_not_compacted() {
         compact(&member, set(&member, "a/1", "1").await).await;
         set(&member, "a/1", "2").await;
         let saved = set(&member, "a/2", "1").await;
+        outlast_start().await;
         ctl.0.ok("save").await;
         set(&member, "a/3", "unsaved").await;
         let last = delete(&member, "a/", "a0").await;
@@ -93,7 +94,7 @@ fn backups_alone_give_the_revisions_that_they_had_not_compacted() {
             ctl.fails(&format!("history a/1 --at-revision={revision}"), "a backup at revision 5").await;
         }
         let result = ctl.undo(&format!("undo a/ --to-revision={saved}")).await;
-        assert!(result["warnings"].to_string().contains("cannot be compared"), "{result}");
+        assert_eq!(result["warnings"], json!([]));
         assert_eq!(contents(&member).await, "a/1=2 a/2=1");
     });
 }
@@ -184,6 +185,7 @@ fn a_remote_store_starts_only_if_needed_and_a_cut_stream_writes_nothing() {
         set(&member, "a/1", &value).await;
         let line = format!("undo a/ --to-revision={}", set(&member, "a/2", &value).await);
         set(&member, "b", "1").await;
+        outlast_start().await;
         ctl.0.ok("save").await;
         let last = delete(&member, "a/", "a0").await;
         assert_eq!(run_remotely(&ctl.0, url, &format!("{line} --dry-run"), u64::MAX).await, (0, false));
