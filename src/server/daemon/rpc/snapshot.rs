@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use kvorum_proto::etcdserverpb::SnapshotResponse;
@@ -27,7 +28,9 @@ const CONCURRENT_SAVES_MAX: usize = 4;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same as etcd's.
 const CHUNK_BYTES: usize = 32 * 1024;
-const QUEUED_CHUNKS: usize = 16;
+/// Responses reach the API thread in batches, because each hand-off can wake both threads.
+const BATCH_BYTES: usize = 8 * CHUNK_BYTES;
+const QUEUED_BATCHES: usize = 2;
 
 pub(super) struct Snapshots {
     headers: Headers,
@@ -50,7 +53,7 @@ impl Snapshots {
         })?;
         let state = self.headers.handle.checkpoint().await.map_err(status::of_raft)?;
         let mut header = self.headers.at(state.revision());
-        let (queue, chunks) = mpsc::channel(QUEUED_CHUNKS);
+        let (queue, batches) = mpsc::channel(QUEUED_BATCHES);
         let writer = ChunkWriter::new(queue, self.draining.clone(), STALL_TIMEOUT);
         let seconds = self.metrics.disk.backend_snapshot.clone();
         let task = tokio::task::spawn_blocking(move || {
@@ -64,8 +67,9 @@ impl Snapshots {
             std::future::ready(error.map(|error| Err(to_status(&error))))
         });
         // The first response states the snapshot's revision.
-        let chunks =
-            ReceiverStream::new(chunks).map(move |chunk| SnapshotResponse { header: header.take(), ..chunk });
+        let chunks = ReceiverStream::new(batches)
+            .flat_map(stream::iter)
+            .map(move |chunk| SnapshotResponse { header: header.take(), ..chunk });
         Ok(chunks.map(Ok).chain(failure).boxed())
     }
 }
@@ -90,44 +94,47 @@ fn to_status(error: &io::Error) -> Status {
 
 /// Splits a byte stream into responses. A flush ends the current response, so the checksum gets its own.
 struct ChunkWriter {
-    queue: mpsc::Sender<SnapshotResponse>,
+    queue: mpsc::Sender<Vec<SnapshotResponse>>,
     draining: CancellationToken,
     stall_timeout: Duration,
-    chunk: Vec<u8>,
+    batch: Vec<u8>,
     /// As in etcd, this excludes the checksum.
     remaining_bytes: u64,
 }
 
 impl ChunkWriter {
     fn new(
-        queue: mpsc::Sender<SnapshotResponse>,
+        queue: mpsc::Sender<Vec<SnapshotResponse>>,
         draining: CancellationToken,
         stall_timeout: Duration,
     ) -> Self {
-        Self { queue, draining, stall_timeout, chunk: Vec::new(), remaining_bytes: 0 }
+        Self { queue, draining, stall_timeout, batch: Vec::new(), remaining_bytes: 0 }
     }
 }
 
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.chunk.len() == CHUNK_BYTES {
+        if self.batch.len() == BATCH_BYTES {
             self.flush()?;
         }
-        let count = bytes.len().min(CHUNK_BYTES - self.chunk.len());
-        self.chunk.extend_from_slice(&bytes[..count]);
+        let count = bytes.len().min(BATCH_BYTES - self.batch.len());
+        self.batch.extend_from_slice(&bytes[..count]);
         Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let blob = std::mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK_BYTES));
-        self.remaining_bytes = self.remaining_bytes.saturating_sub(blob.len() as u64);
-        let response = SnapshotResponse {
-            header: None,
-            remaining_bytes: self.remaining_bytes,
-            blob: blob.into(),
-            version: STORAGE_VERSION.to_owned(),
-        };
-        let send = self.draining.run_until_cancelled(self.queue.send_timeout(response, self.stall_timeout));
+        let batch = Bytes::from(std::mem::replace(&mut self.batch, Vec::with_capacity(BATCH_BYTES)));
+        let mut responses = Vec::new();
+        for chunk in batch.chunks(CHUNK_BYTES) {
+            self.remaining_bytes = self.remaining_bytes.saturating_sub(chunk.len() as u64);
+            responses.push(SnapshotResponse {
+                header: None,
+                remaining_bytes: self.remaining_bytes,
+                blob: batch.slice_ref(chunk),
+                version: STORAGE_VERSION.to_owned(),
+            });
+        }
+        let send = self.draining.run_until_cancelled(self.queue.send_timeout(responses, self.stall_timeout));
         let (kind, message) = match tokio::runtime::Handle::current().block_on(send) {
             Some(Ok(())) => return Ok(()),
             Some(Err(SendTimeoutError::Timeout(_))) => (
@@ -152,11 +159,11 @@ mod tests {
 
     /// Saves an empty store to a client that reads only after the end.
     async fn save(capacity: usize, draining: CancellationToken) -> Result<Vec<SnapshotResponse>, Code> {
-        let (queue, chunks) = mpsc::channel(capacity);
+        let (queue, batches) = mpsc::channel(capacity);
         let writer = ChunkWriter::new(queue, draining, Duration::ZERO);
         let sent = tokio::task::spawn_blocking(|| send(&Applier::new().checkpoint(), writer)).await.unwrap();
         sent.map_err(|error| to_status(&error).code())?;
-        Ok(ReceiverStream::new(chunks).collect().await)
+        Ok(ReceiverStream::new(batches).flat_map(stream::iter).collect().await)
     }
 
     #[tokio::test]
