@@ -50,7 +50,7 @@ fn write_record(writer: &mut Writer<'_>, record: StoredRecord<'_>) -> io::Result
     writer.put(&schema::encode_revision(record.main, record.sub, record.is_tombstone), record.body)
 }
 
-/// Ends the bucket of the records, and writes all others.
+/// Ends the bucket of the records, and writes all others. `StreamValidator` expects the leases next.
 fn finish_buckets(state: &Checkpoint, writer: &mut Writer<'_>) -> io::Result<()> {
     writer.finish_bucket(bucket::KEY)?;
     // Unless lease checkpoints are enabled, etcd would renew a lease only to its stored remaining TTL.

@@ -131,14 +131,18 @@ pub(crate) fn validate_records(
     let compacted = Revision(read_compacted(source, &|_, _| {})?);
     let mut image = ImageBuilder::new(compacted).map_err(Error::Damaged)?;
     let validate = |record: StoredRecord<'_>| {
-        let mut pair = KeyValue::decode(record.body).map_err(|error| {
-            Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
-        })?;
-        pair.value = Bytes::new();
+        let pair = decode_without_value(record)?;
         visit(record, &pair);
         image.push(StoredRecord { body: &pair.encode_to_vec(), ..record }).map_err(Error::Damaged)
     };
     scan_records(source, validate, progress)
+}
+
+pub(crate) fn decode_without_value(record: StoredRecord<'_>) -> Result<KeyValue, Error> {
+    let pair = KeyValue::decode(record.body).map_err(|error| {
+        Error::Damaged(format!("revision {} does not hold a key-value: {error}", record.main))
+    })?;
+    Ok(KeyValue { value: Bytes::new(), ..pair })
 }
 
 struct Reader<'a> {

@@ -13,6 +13,7 @@ mod import;
 mod schema;
 mod source;
 mod status;
+mod stream;
 
 pub use error::{Error, FileError};
 pub use export::Export;
@@ -29,6 +30,8 @@ pub use source::Source;
 pub use status::Status;
 #[doc(hidden)]
 pub use status::read as read_status;
+#[doc(hidden)]
+pub use stream::StreamValidator;
 
 /// Receives the bytes processed so far and the total.
 pub type Progress<'a> = &'a (dyn Fn(u64, u64) + Sync);

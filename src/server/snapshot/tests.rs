@@ -38,7 +38,7 @@ fn history() -> Vec<Row> {
 
 fn database(rows: &[Row]) -> Vec<u8> {
     let contents = |writer: &mut Writer<'_>| {
-        for name in ["alarm", "auth", "authRoles", "authUsers", "key", "lease", "members", "meta"] {
+        for name in ["key", "lease", "alarm", "auth", "authRoles", "authUsers", "members", "meta"] {
             rows.iter().filter(|row| row.0 == name).try_for_each(|(_, key, value)| writer.put(key, value))?;
             writer.finish_bucket(name)?;
         }
@@ -127,8 +127,10 @@ fn invalid_contents_are_rejected() {
         ((bucket::AUTH, setting::AUTH_ENABLED.into(), vec![3]), "invalid row \"authEnabled\""),
         ((bucket::META, setting::STORAGE_VERSION.into(), b"3.10.0".into()), "storage version \"3.10.0\""),
     ] {
-        let error = import(&database(&[history(), vec![row]].concat()), 0).err().unwrap().to_string();
-        assert!(error.contains(expected), "{error}");
+        let file = database(&[history(), vec![row]].concat());
+        for error in [import(&file, 0).err().unwrap(), scan_stream(&file, 1000).unwrap_err()] {
+            assert!(error.to_string().contains(expected), "{error}");
+        }
     }
 }
 
@@ -172,4 +174,92 @@ fn values_leave_memory_while_they_are_loaded() {
     let spilled = import::load_into(&&file[..], 0, Some(&segments), &|_, _| {}).unwrap();
     assert!(spilled.image.store().unwritten_bytes() < 200_000);
     assert_eq!(summary(&spilled), summary(&import(&file, 0).unwrap()));
+}
+
+/// Everything that a validation yields.
+#[derive(Debug, Default, PartialEq)]
+struct Scanned {
+    records: Vec<(Vec<u8>, Vec<u8>, KeyValue)>,
+    summary: String,
+}
+
+impl Scanned {
+    fn add(&mut self, record: StoredRecord<'_>, pair: &KeyValue) {
+        let key = encode_revision(record.main, record.sub, record.is_tombstone);
+        self.records.push((key, record.body.to_vec(), pair.clone()));
+    }
+
+    fn finish(self, Summary { revision, compacted, leases, auth }: Summary) -> Self {
+        let auth = (auth.enabled, auth.revision, auth.users, auth.roles);
+        Self { summary: format!("{revision} {compacted} {leases:?} {auth:?}"), ..self }
+    }
+}
+
+fn scan_file(file: &[u8]) -> Result<Scanned, Error> {
+    let mut scanned = Scanned::default();
+    let summary = import::validate_records(&file, |record, pair| scanned.add(record, pair), &|_, _| {})?;
+    Ok(scanned.finish(summary))
+}
+
+fn scan_stream(file: &[u8], chunk_bytes: usize) -> Result<Scanned, Error> {
+    let (start, rest) = file.split_first_chunk().unwrap();
+    let (mut validator, mut scanned) = (StreamValidator::open(start).unwrap(), Scanned::default());
+    for chunk in rest.chunks(chunk_bytes) {
+        validator.push(chunk, |record, pair| scanned.add(record, pair))?;
+    }
+    Ok(scanned.finish(validator.finish()?))
+}
+
+/// Returns versions of one key, with values of zeros that share a leaf, fill one or exceed one.
+fn versions(count: i64) -> Vec<Row> {
+    let row = |(version, bytes): (i64, usize)| {
+        let (bucket, key, pair) = put("a", version + 1, 2, version);
+        let pair = KeyValue { value: vec![0; bytes].into(), ..KeyValue::decode(&pair[..]).unwrap() };
+        (bucket, key, pair.encode_to_vec())
+    };
+    (1..=count).zip([0, 9000, 16_000, 20_000].into_iter().cycle()).map(row).collect()
+}
+
+#[test]
+fn a_stream_yields_what_its_file_does() {
+    let auth = (bucket::AUTH, setting::AUTH_ENABLED.into(), vec![1]);
+    for count in 0..50 {
+        let leases = (1..=[0, 1, 1000][count as usize % 3]).map(lease).collect();
+        let others = vec![auth.clone(), compaction(setting::SCHEDULED_COMPACTION, count % 7)];
+        let file =
+            database(&[versions(count), vec![put("b", 60, 60, 1), delete("b", 61)], leases, others].concat());
+        let [exported, bumped] = [0, 100].map(|bump| export(import(&file, bump).unwrap()));
+        for (file, chunk_bytes) in
+            [(database(&versions(count)), 4096), (file, 1 << 20), (exported, 5001), (bumped, 97)]
+        {
+            assert!(
+                scan_stream(&file, chunk_bytes).unwrap() == scan_file(&file).unwrap(),
+                "{count} versions"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_cut_stream_is_truncated() {
+    let file = database(&versions(10));
+    for length in (StreamValidator::START_BYTES..file.len()).step_by(2048).chain([file.len() - 1]) {
+        assert!(matches!(scan_stream(&file[..length], 5001), Err(Error::Truncated { .. })), "{length}");
+    }
+}
+
+#[test]
+fn a_stream_accepts_no_damage_that_its_file_shows() {
+    let mut file =
+        database(&[versions(10), vec![lease(7), compaction(setting::FINISHED_COMPACTION, 4)]].concat());
+    let is_near_data = |offset: &usize| file[offset - 3..=*offset] != [0; 4];
+    let offsets: Vec<_> = (StreamValidator::START_BYTES..file.len()).filter(is_near_data).collect();
+    for (offset, bit) in offsets.into_iter().flat_map(|offset| [(offset, 1), (offset, 0x80)]) {
+        file[offset] ^= bit;
+        match scan_stream(&file, 1 << 20) {
+            Ok(scanned) => assert!(scan_file(&file).ok() == Some(scanned), "offset {offset}"),
+            Err(error) => assert!(!matches!(error, Error::Io(_)), "offset {offset}: {error}"),
+        }
+        file[offset] ^= bit;
+    }
 }

@@ -1,7 +1,6 @@
 //! Decrypts and decompresses snapshots, and checks their SHA-256 while they are streamed.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
@@ -82,16 +81,6 @@ pub(crate) async fn hash_ciphertext(
     .await
 }
 
-/// Checks a plain snapshot against its own checksum, and returns its size. It blocks.
-pub(crate) fn check_file(name: &str, mut file: &File) -> Result<u64> {
-    let mut checksum = ChecksumWriter::new(io::sink());
-    let read = file
-        .rewind()
-        .and_then(|()| io::copy(&mut BufReader::with_capacity(CHUNK_BYTES, file), &mut checksum));
-    read.map_err(|error| Reason::LocalIoError.error(format!("cannot read the copy of {name}: {error}")))?;
-    checksum.finish(name).map(|(_, size, _)| size)
-}
-
 async fn open(store: &Store, manifest: &Manifest, path: &str) -> Result<impl Stream<Item = Result<Bytes>>> {
     let (Object { size, .. }, input) = store.stream(path).await?;
     if size != manifest.info.size_bytes {
@@ -141,6 +130,10 @@ fn decoder(mut input: impl BufRead + 'static) -> io::Result<Box<dyn Read>> {
 }
 
 pub(crate) fn copy_failed(name: &str, error: &io::Error) -> TransferError {
+    // A scanner creates its scratch file during a write.
+    if let Some(error) = error.get_ref().and_then(|error| error.downcast_ref::<TransferError>()) {
+        return error.clone();
+    }
     Reason::LocalIoError.error(format!(
         "cannot write the uncompressed copy of {name}: {error}; it needs as much free space as the cluster's data, \
          by default in $TMPDIR, or else in --scratch-dir"
@@ -152,7 +145,7 @@ pub(crate) fn damaged(name: &str, problem: impl std::fmt::Display) -> TransferEr
 }
 
 /// Hashes everything except the last 32 bytes, which are the expected hash.
-struct ChecksumWriter<W> {
+pub(crate) struct ChecksumWriter<W> {
     output: W,
     digest: Context,
     tail: Vec<u8>,
@@ -160,12 +153,12 @@ struct ChecksumWriter<W> {
 }
 
 impl<W> ChecksumWriter<W> {
-    fn new(output: W) -> Self {
+    pub(crate) fn new(output: W) -> Self {
         Self { output, digest: Context::new(&SHA256), tail: Vec::new(), size: 0 }
     }
 
     /// Returns the output, the size and the checksum.
-    fn finish(self, name: &str) -> Result<(W, u64, String)> {
+    pub(crate) fn finish(self, name: &str) -> Result<(W, u64, String)> {
         if self.digest.finish().as_ref() != self.tail {
             return Err(damaged(name, "its SHA-256 does not match its contents"));
         }

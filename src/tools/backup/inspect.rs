@@ -13,7 +13,7 @@ use crate::encryption::drills;
 use crate::history::{Histories, History, audit};
 use crate::restore::plan::Plan;
 use crate::restore::{Planned, Preview, plan, preview};
-use crate::snapshot_file::SnapshotFile;
+use crate::scanner::check_backup;
 use crate::{Progress, Result, Selection, Store, download};
 
 #[derive(Debug, Serialize)]
@@ -179,7 +179,7 @@ async fn verify_ciphertext(
     scratch: &Path,
     progress: &Progress,
 ) -> Result<Verification> {
-    SnapshotFile::check_backup(store, &plan.base, scratch, progress).await?;
+    check_backup(store, &plan.base, scratch, progress).await?;
     segment::check_stored(store, &plan.chain, &plan.segments, progress).await?;
     let warning = "nothing was decrypted. The encrypted objects match their hashes, but a restore also needs a \
                    private key; set --identity-file to check it";

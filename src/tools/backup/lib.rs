@@ -21,6 +21,7 @@ mod pipe;
 mod restore;
 mod retention;
 mod save;
+mod scanner;
 mod snapshot_file;
 mod store;
 mod upload;

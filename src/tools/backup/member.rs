@@ -58,6 +58,10 @@ impl Member {
         Ok(Member { client, timeline, position, origin, has_diverged })
     }
 
+    pub(crate) fn is_etcd(&self) -> bool {
+        self.timeline.epoch.is_empty()
+    }
+
     pub(crate) fn as_source(&self) -> Source<'_> {
         Source { timeline: &self.timeline, revision: self.position.revision, origin: &self.origin }
     }

@@ -11,7 +11,7 @@ use crate::Result;
 use crate::load::blocking;
 
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
-const QUEUED_CHUNKS: usize = 32;
+const QUEUED_CHUNKS: usize = 16;
 
 /// Feeds `input` to `consume`. An error of the input takes precedence over the early end that `consume` sees.
 pub(crate) async fn pipe<T: Send + 'static>(
@@ -28,7 +28,7 @@ pub(crate) async fn pipe<T: Send + 'static>(
         }
         Ok(())
     };
-    let consume = blocking(move || consume(Reader { chunks, current: Bytes::new() }));
+    let consume = blocking(move || consume(Reader { chunks, batch: Vec::new(), current: Bytes::new() }));
     tokio::try_join!(produce, consume).map(|((), output)| output)
 }
 
@@ -44,24 +44,31 @@ pub(crate) fn read_file(file: std::fs::File) -> impl Stream<Item = io::Result<By
 
 pub(crate) struct Reader {
     chunks: mpsc::Receiver<Bytes>,
+    /// Chunks that have left the queue, with the next one last.
+    batch: Vec<Bytes>,
     current: Bytes,
 }
 
 impl Reader {
+    /// Empties the queue at once, so that a faster producer is not woken for each chunk.
+    fn receive(&mut self) -> Option<Bytes> {
+        if self.batch.is_empty() {
+            self.chunks.blocking_recv_many(&mut self.batch, QUEUED_CHUNKS);
+            self.batch.reverse();
+        }
+        self.batch.pop()
+    }
+
     /// Returns `None` at the end of the input.
     pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
-        if self.current.is_empty() {
-            self.chunks.blocking_recv()
-        } else {
-            Some(std::mem::take(&mut self.current))
-        }
+        if self.current.is_empty() { self.receive() } else { Some(std::mem::take(&mut self.current)) }
     }
 }
 
 impl BufRead for Reader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         while self.current.is_empty()
-            && let Some(chunk) = self.chunks.blocking_recv()
+            && let Some(chunk) = self.receive()
         {
             self.current = chunk;
         }

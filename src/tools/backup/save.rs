@@ -3,27 +3,30 @@
 //! The store is read before the cluster. So if a history in the store is ahead of the cluster, the cluster has gone
 //! back, and retention sees no backup that is newer than the one that it protects.
 //!
-//! An encrypted snapshot cannot be read back. Its plaintext is copied to a scratch file during the upload and checked
-//! there, and the stored ciphertext is compared with what was sent.
+//! An encrypted snapshot cannot be read back. Its plaintext is checked during the upload, and the stored ciphertext
+//! is compared with what was sent.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
 use kvorum_client::Client;
 use kvorum_core::transfer::{BackupInfo, FailureReason as Reason, SaveResult};
+use kvorum_transfer::ScratchFile;
 use serde::Serialize;
 
 use crate::catalog::{Backup, Catalog};
+use crate::download::ChecksumWriter;
 use crate::encryption::drills;
 use crate::history::identify::Identity;
 use crate::history::samples::{Sampler, Scan};
 use crate::history::{Histories, evidence, infer};
-use crate::layout::{self, Encryption, Manifest};
+use crate::layout::{self, Encryption, Manifest, Samples};
 use crate::member::Member;
 use crate::retention::{Pruning, Scope};
-use crate::snapshot_file::SnapshotFile;
-use crate::upload::{Uploaded, discard_snapshot, open_snapshot, upload_snapshot};
+use crate::scanner::{Scanner, check_backup};
+use crate::upload::{discard_snapshot, open_snapshot, upload_snapshot};
 use crate::{Progress, Result, Retention, Store, digest, download};
 
 #[derive(Clone, Debug, Default)]
@@ -144,7 +147,7 @@ impl Save<'_> {
     }
 
     async fn verify(&self, manifest: &Manifest) -> Result<()> {
-        SnapshotFile::check_backup(self.store, manifest, &self.options.scratch_dir, self.progress).await
+        check_backup(self.store, manifest, &self.options.scratch_dir, self.progress).await
     }
 
     /// Returns the stored manifest of this request.
@@ -186,8 +189,11 @@ impl Save<'_> {
 
     /// Returns the manifest that the store has afterwards, which is another if a concurrent save came first.
     async fn write_backup(&self, catalog: Option<&Catalog>) -> Result<bytes::Bytes> {
-        let file = SnapshotFile::create(&self.options.scratch_dir)?;
         let member = Member::choose(self.client).await?;
+        if member.is_etcd() {
+            // An unusable directory then costs the cluster no snapshot.
+            ScratchFile::create(&self.options.scratch_dir)?;
+        }
         let mut manifest = self.new_manifest(&member).await?;
         let source = member.as_source();
         // Corrupt records would start a new history, so the incarnation decides alone.
@@ -198,20 +204,17 @@ impl Save<'_> {
             }
             None => BTreeMap::new(),
         };
-        let Uploaded { digest: key_digest, crc } =
-            upload_snapshot(&member, self.store, &mut manifest, &file, self.progress).await?;
-        let verify = async {
-            let sampler = Sampler::new(samples.values(), &self.store.keys);
-            let scan = if manifest.is_encrypted() {
-                self.verify_encrypted(&file, crc, &mut manifest, sampler).await?
-            } else {
-                // The member computed the checksum in the snapshot, so this check covers every step since.
-                let file = file.read_back(self.store, &mut manifest, self.progress).await?;
-                file.scan_with(&manifest.snapshot_path(), sampler, self.progress).await?
-            };
-            check_caught_up(scan.revision, source.revision).map(|()| scan)
+        let scanner = self.new_scanner(&samples);
+        let (key_digest, scan) = if manifest.is_encrypted() {
+            let plaintext = ChecksumWriter::new(scanner);
+            let sent = upload_snapshot(&member, self.store, &mut manifest, plaintext, self.progress).await?;
+            (sent.digest, self.verify_encrypted(sent.copy, sent.crc, &mut manifest).await)
+        } else {
+            let sent = upload_snapshot(&member, self.store, &mut manifest, io::sink(), self.progress).await?;
+            (sent.digest, self.read_back(scanner, &mut manifest).await)
         };
-        let scan = match verify.await {
+        let scan = match scan.and_then(|scan| check_caught_up(scan.revision, source.revision).map(|()| scan))
+        {
             Ok(scan) => scan,
             Err(error) => {
                 discard_snapshot(self.store, &manifest).await;
@@ -241,18 +244,30 @@ impl Save<'_> {
         stored
     }
 
-    /// Checks the plaintext in `copy` and the stored ciphertext at once, and records their size and hash.
+    fn new_scanner(&self, expected: &BTreeMap<String, Samples>) -> Scanner {
+        Scanner::new(Sampler::new(expected.values(), &self.store.keys), &self.options.scratch_dir)
+    }
+
+    /// Checks a new upload, and records its size and checksum. The member computed that checksum, so this covers every
+    /// step since.
+    async fn read_back(&self, scanner: Scanner, manifest: &mut Manifest) -> Result<Scan> {
+        let (scanner, size, sha256) =
+            download::read_snapshot(self.store, manifest, scanner, "Verifying", self.progress).await?;
+        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256);
+        scanner.finish(&manifest.snapshot_path(), self.progress).await
+    }
+
+    /// Checks the plaintext and the stored ciphertext, and records their size and hash.
     async fn verify_encrypted(
         &self,
-        copy: &SnapshotFile,
+        plaintext: ChecksumWriter<Scanner>,
         sent_crc: u32,
         manifest: &mut Manifest,
-        sampler: Sampler,
     ) -> Result<Scan> {
         let (path, silent) = (manifest.snapshot_path(), crate::silent());
-        let (size, scan, (sha256, crc)) = tokio::try_join!(
-            copy.check_checksum(&path),
-            copy.scan_with(&path, sampler, &silent),
+        let (scanner, size, _) = plaintext.finish(&path)?;
+        let (scan, (sha256, crc)) = tokio::try_join!(
+            scanner.finish(&path, &silent),
             download::hash_ciphertext(self.store, manifest, self.progress)
         )?;
         if crc != sent_crc {
@@ -297,10 +312,9 @@ impl Save<'_> {
         let (source, mut manifest) = (member.as_source(), Manifest::default());
         let samples = evidence::read_samples(self.store, catalog, &source, scratch).await?;
         let snapshot = open_snapshot(&member, &mut manifest, crate::silent()).await?;
-        let file = SnapshotFile::from_stream(snapshot, scratch).await?;
-        let scan = file
-            .scan_with(&self.name, Sampler::new(samples.values(), &self.store.keys), self.progress)
-            .await?;
+        let (identities, scanner) = (&self.store.keys.identities, self.new_scanner(&samples));
+        let scanner = download::unpack("the snapshot", snapshot, identities, scanner, |_| ()).await?;
+        let scan = scanner.finish(&self.name, self.progress).await?;
         let identity = source.identify(catalog, &Histories::of(catalog), &scan, &samples, Timestamp::now());
         Ok(manifest.info.suspect.is_none().then_some(identity.history))
     }

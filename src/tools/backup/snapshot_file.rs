@@ -1,17 +1,16 @@
-//! Fetches a snapshot from a store, a file or a stream into a scratch file, and checks it.
+//! Fetches a snapshot from a store or a file into a scratch file, and checks it.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use futures::{Stream, TryStreamExt};
+use futures::TryStreamExt;
 use jiff::Timestamp;
-use kvorum_core::transfer::FailureReason as Reason;
-use kvorum_snapshot::FileError;
+use kvorum_core::transfer::{FailureReason as Reason, TransferError};
+use kvorum_snapshot::{FileError, Summary};
 use kvorum_transfer::ScratchFile;
 
-use crate::download::{self, read_backup, read_snapshot, unpack};
+use crate::download::{read_backup, unpack};
 use crate::history::samples::{Sampler, Scan};
 use crate::layout::{AuthVersion, Manifest, Samples};
 use crate::load::{LoadError, blocking};
@@ -27,33 +26,6 @@ impl From<File> for SnapshotFile {
 }
 
 impl SnapshotFile {
-    pub(crate) fn create(scratch: &Path) -> Result<Self> {
-        ScratchFile::create(scratch).map(Self)
-    }
-
-    /// Reads back a new upload, and records its size and checksum in the manifest.
-    pub(crate) async fn read_back(
-        self,
-        store: &Store,
-        manifest: &mut Manifest,
-        progress: &Progress,
-    ) -> Result<Self> {
-        let (file, size, sha256) = read_snapshot(store, manifest, self.0.0, "Verifying", progress).await?;
-        (manifest.info.snapshot_bytes, manifest.info.sha256) = (size, sha256);
-        Ok(file.into())
-    }
-
-    /// Returns another handle, for writing the snapshot.
-    pub(crate) fn writer(&self) -> Result<File> {
-        self.0.0.try_clone().map_err(|error| download::copy_failed("the snapshot", &error))
-    }
-
-    /// Checks the snapshot against its own checksum, and returns its size.
-    pub(crate) async fn check_checksum(&self, name: &str) -> Result<u64> {
-        let (file, name) = (self.writer()?, name.to_owned());
-        blocking(move || download::check_file(&name, &file)).await
-    }
-
     pub(crate) async fn from_backup(
         store: &Store,
         manifest: &Manifest,
@@ -61,15 +33,6 @@ impl SnapshotFile {
         progress: &Progress,
     ) -> Result<Self> {
         read_backup(store, manifest, ScratchFile::create(scratch)?.0, progress).await.map(Self::from)
-    }
-
-    pub(crate) async fn from_stream(
-        input: impl Stream<Item = Result<Bytes>>,
-        scratch: &Path,
-    ) -> Result<Self> {
-        unpack("the snapshot", input, &Identities::default(), ScratchFile::create(scratch)?.0, |_| ())
-            .await
-            .map(Self::from)
     }
 
     /// Also returns the object's modification time.
@@ -137,38 +100,19 @@ impl SnapshotFile {
         let (path, progress) = (self.path(), progress.clone());
         let scan = blocking(move || {
             let progress = |done, total| progress("Checking", done, total);
-            let summary =
-                kvorum_snapshot::validate(&path, |record, pair| sampler.visit(record, pair), &progress)?;
-            let mut scan = sampler.finish(summary.revision, summary.compacted);
-            scan.auth = AuthVersion::of(&summary.auth);
-            Ok(scan)
+            kvorum_snapshot::validate(&path, |record, pair| sampler.visit(record, pair), &progress)
+                .map(|summary| finish_scan(sampler, &summary))
         });
-        scan.await.map_err(|error| LoadError::Snapshot(FileError { path: name.into(), ..error }).into())
+        scan.await.map_err(|FileError { error, .. }| scan_failed(name, error))
     }
+}
 
-    /// Checks a backup without a private key. An encrypted one was scanned when it was saved, so its hash is enough.
-    pub(crate) async fn check_backup(
-        store: &Store,
-        manifest: &Manifest,
-        scratch: &Path,
-        progress: &Progress,
-    ) -> Result<()> {
-        if manifest.is_encrypted() {
-            let (sha256, _) = download::hash_ciphertext(store, manifest, progress).await?;
-            return download::check_sha256(manifest, &sha256);
-        }
-        Self::scan_backup(store, manifest, None, scratch, progress).await.map(drop)
-    }
+pub(crate) fn finish_scan(sampler: Sampler, summary: &Summary) -> Scan {
+    let mut scan = sampler.finish(summary.revision, summary.compacted);
+    scan.auth = AuthVersion::of(&summary.auth);
+    scan
+}
 
-    /// Downloads a backup and runs [`Self::scan`] on it.
-    pub(crate) async fn scan_backup(
-        store: &Store,
-        manifest: &Manifest,
-        expected: Option<&Samples>,
-        scratch: &Path,
-        progress: &Progress,
-    ) -> Result<Scan> {
-        let file = Self::from_backup(store, manifest, scratch, progress).await?;
-        file.scan(&manifest.snapshot_path(), expected, progress).await
-    }
+pub(crate) fn scan_failed(name: &str, error: kvorum_snapshot::Error) -> TransferError {
+    LoadError::Snapshot(FileError { path: name.into(), error }).into()
 }

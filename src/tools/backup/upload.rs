@@ -1,6 +1,5 @@
 //! Streams a snapshot through zstd, and age if the store has recipients, into the store.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -14,11 +13,9 @@ use tokio::sync::mpsc;
 
 use crate::digest::PendingDigest;
 use crate::download::copy_failed;
-use crate::encryption::Recipients;
 use crate::layout::Manifest;
 use crate::member::{Member, cluster_error};
 use crate::pipe::{Reader, pipe};
-use crate::snapshot_file::SnapshotFile;
 use crate::{Progress, Result, Store};
 
 /// S3 allows 10,000 parts, so a compressed backup can have 78 GiB.
@@ -28,40 +25,34 @@ pub(crate) const COMPRESSION_LEVEL: i32 = 1;
 /// Cleanup must not delay the error of an unreachable store for long.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) struct Uploaded {
+pub(crate) struct Uploaded<W> {
+    pub copy: W,
     pub digest: PendingDigest,
     /// The CRC-32 of the bytes that were sent. Unlike a SHA-256, it does not slow the upload.
     pub crc: u32,
 }
 
 /// Uploads a member's snapshot, and records its time and size in the manifest. Also starts to read the member's digest
-/// at the snapshot's revision, before a compaction can remove that. An encrypted upload cannot be scanned, so
-/// its plaintext is written to `copy`.
-pub(crate) async fn upload_snapshot(
+/// at the snapshot's revision, before a compaction can remove that. The plain snapshot is also written to `copy`.
+pub(crate) async fn upload_snapshot<W: Write + Send + 'static>(
     member: &Member,
     store: &Store,
     manifest: &mut Manifest,
-    copy: &SnapshotFile,
+    copy: W,
     progress: &Progress,
-) -> Result<Uploaded> {
+) -> Result<Uploaded<W>> {
     let path = manifest.snapshot_path();
-    let encryption = match store.keys.encryptor() {
-        Some(encryptor) => Some((encryptor.recipients.clone(), copy.writer()?)),
-        None => None,
-    };
     // This comes first, so that a failing store costs the cluster no snapshot.
     let mut upload = store.start_upload(&path).await?;
     let transfer = async {
         let snapshot = open_snapshot(member, manifest, progress.clone()).await?;
         let digest = PendingDigest::start(member, manifest.info.revision);
-        upload_compressed(snapshot, encryption, store, &path, upload.as_mut())
-            .await
-            .map(|sent| (sent, digest))
+        upload_compressed(snapshot, copy, store, &path, upload.as_mut()).await.map(|sent| (sent, digest))
     };
     match transfer.await {
-        Ok(((size, crc), digest)) => {
+        Ok(((size, crc, copy), digest)) => {
             manifest.info.size_bytes = size;
-            Ok(Uploaded { digest, crc })
+            Ok(Uploaded { copy, digest, crc })
         }
         Err(error) => {
             let _ = tokio::time::timeout(CLEANUP_TIMEOUT, upload.abort()).await;
@@ -100,26 +91,27 @@ pub(crate) async fn open_snapshot(
     }))
 }
 
-/// Returns the size and the CRC-32 of the object. At most four parts are in memory.
-async fn upload_compressed(
+/// Returns the size and the CRC-32 of the object, and `copy`. At most four parts are in memory.
+async fn upload_compressed<W: Write + Send + 'static>(
     snapshot: impl Stream<Item = Result<Bytes>>,
-    encryption: Option<(Recipients, File)>,
+    mut copy: W,
     store: &Store,
     path: &str,
     upload: &mut dyn MultipartUpload,
-) -> Result<(u64, u32)> {
+) -> Result<(u64, u32, W)> {
+    let recipients = store.keys.encryptor().map(|encryptor| encryptor.recipients.clone());
     let failed = |error| store.error("write", path, &error);
     let (sender, mut parts) = mpsc::channel(1);
     let compression = pipe(snapshot, move |input| {
         let parts = Parts { sender, part: Vec::new(), size: 0, crc: Crc::new() };
-        let parts = match encryption {
-            Some((recipients, copy)) => {
+        let parts = match recipients {
+            Some(recipients) => {
                 let output = recipients.wrap(parts).map_err(compression_failed)?;
-                compress(input, Some(copy), output)?.finish().map_err(compression_failed)?
+                compress(input, &mut copy, output)?.finish().map_err(compression_failed)?
             }
-            None => compress(input, None, parts)?,
+            None => compress(input, &mut copy, parts)?,
         };
-        parts.finish().map_err(compression_failed)
+        parts.finish().map(|(size, crc)| (size, crc, copy)).map_err(compression_failed)
     });
     let uploads = stream::poll_fn(|context| parts.poll_recv(context))
         .map(|part| upload.put_part(part.into()))
@@ -130,12 +122,10 @@ async fn upload_compressed(
     Ok(sent)
 }
 
-fn compress<W: Write>(mut input: Reader, mut copy: Option<File>, output: W) -> Result<W> {
+fn compress<W: Write>(mut input: Reader, copy: &mut impl Write, output: W) -> Result<W> {
     let mut encoder = zstd::Encoder::new(output, COMPRESSION_LEVEL).map_err(compression_failed)?;
     while let Some(chunk) = input.next_chunk() {
-        if let Some(copy) = &mut copy {
-            copy.write_all(&chunk).map_err(|error| copy_failed("the snapshot", &error))?;
-        }
+        copy.write_all(&chunk).map_err(|error| copy_failed("the snapshot", &error))?;
         encoder.write_all(&chunk).map_err(compression_failed)?;
     }
     encoder.finish().map_err(compression_failed)

@@ -16,6 +16,7 @@ mod revisions;
 mod rotation;
 mod scripted_s3;
 mod store_faults;
+mod streaming;
 mod undo;
 
 use std::fs;

@@ -12,11 +12,13 @@
 //! An element's offset is relative to the element. The root bucket maps names to buckets.
 
 mod read;
+mod stream;
 mod write;
 
 use bytes::{Buf, BufMut};
 
 pub(crate) use read::{Bucket, Database};
+pub(crate) use stream::{META_PAGES_BYTES, PageStream};
 pub(crate) use write::{Layout, Writer};
 
 const MAGIC: u32 = 0xED0C_DAED;

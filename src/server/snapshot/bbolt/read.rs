@@ -13,9 +13,9 @@ use super::{
 use crate::{Error, Progress, Source};
 
 /// Branches have at least two children, so no real tree is this deep.
-const DEPTH_MAX: usize = 64;
+pub(super) const DEPTH_MAX: usize = 64;
 
-type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Error>;
+pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Error>;
 
 pub(crate) struct Database<'a> {
     source: &'a dyn Source,
@@ -39,12 +39,12 @@ struct Scan<'a> {
     last_key: Vec<u8>,
 }
 
-struct Element<'a> {
-    key: &'a [u8],
-    content: Content<'a>,
+pub(super) struct Element<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) content: Content<'a>,
 }
 
-enum Content<'a> {
+pub(super) enum Content<'a> {
     Child(u64),
     Value { flags: u32, value: &'a [u8] },
 }
@@ -153,7 +153,7 @@ impl<'a> Database<'a> {
     }
 }
 
-fn read_meta(source: &dyn Source, id: u64, offset: u64) -> Result<Meta, Error> {
+pub(super) fn read_meta(source: &dyn Source, id: u64, offset: u64) -> Result<Meta, Error> {
     let mut bytes = [0; META_BYTES];
     require_size(source, offset + (HEADER_BYTES + META_BYTES) as u64)?;
     source.read_exact_at(&mut bytes, offset + HEADER_BYTES as u64)?;
@@ -171,7 +171,7 @@ fn require_size(source: &dyn Source, expected: u64) -> Result<(), Error> {
 }
 
 /// Decodes a branch or a leaf. bbolt leaves no gaps, so every length is confirmed by the next offset.
-fn decode_node(node: &[u8]) -> Option<Vec<Element<'_>>> {
+pub(super) fn decode_node(node: &[u8]) -> Option<Vec<Element<'_>>> {
     let header = Header::decode(node)?;
     let is_leaf = match header.kind {
         LEAF_PAGE => true,
@@ -198,6 +198,6 @@ fn decode_node(node: &[u8]) -> Option<Vec<Element<'_>>> {
     Some(elements)
 }
 
-fn damaged(page: u64, problem: &str) -> Error {
+pub(super) fn damaged(page: u64, problem: &str) -> Error {
     Error::Damaged(format!("page {page} {problem}"))
 }

@@ -14,11 +14,14 @@ use super::{
 
 pub(super) const PAGE_BYTES: usize = 4096;
 /// With single-page leaves, values just over half a page would double the file size.
-const LEAF_BYTES: usize = 4 * PAGE_BYTES;
+pub(super) const LEAF_BYTES: usize = 4 * PAGE_BYTES;
 /// This many revision keys fit in one page.
 const CHILDREN_MAX: usize = if cfg!(test) { 4 } else { 118 };
 /// bbolt panics when it rebalances a branch with fewer children.
 const CHILDREN_MIN: usize = 2;
+/// The transaction IDs of the meta pages. In a snapshot of etcd, the first is the greater one. Released readers stream
+/// a file with these IDs, so another order of pages or buckets, or larger leaves, need other IDs.
+pub(super) const TRANSACTIONS: [u64; 2] = [0, 1];
 
 /// Writes all buckets. The keys and the sizes of the values must be the same every time.
 type Contents<'a> = &'a dyn Fn(&mut Writer<'_>) -> io::Result<()>;
@@ -40,10 +43,10 @@ impl Layout {
     }
 
     pub(crate) fn write(self, out: &mut dyn Write, contents: Contents<'_>) -> io::Result<()> {
-        for id in 0..FIRST_DATA_PAGE {
+        for (id, transaction) in (0..).zip(TRANSACTIONS) {
             let mut page = Vec::with_capacity(PAGE_BYTES);
             Header { id, kind: META_PAGE, count: 0, overflow: 0 }.encode(&mut page);
-            Meta { page_bytes: PAGE_BYTES as u32, root: self.root, pages: self.pages, transaction: id }
+            Meta { page_bytes: PAGE_BYTES as u32, root: self.root, pages: self.pages, transaction }
                 .encode(&mut page);
             page.resize(PAGE_BYTES, 0);
             out.write_all(&page)?;

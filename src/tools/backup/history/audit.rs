@@ -13,7 +13,7 @@ use kvorum_core::transfer::FailureReason as Reason;
 use super::samples::Match;
 use crate::catalog::{Backup, Catalog};
 use crate::layout::{ChainHeader, Manifest, Samples, derive_id};
-use crate::snapshot_file::SnapshotFile;
+use crate::scanner::scan_backup;
 use crate::{Result, Store};
 
 const BUDGET_BYTES: u64 = 64 << 20;
@@ -80,9 +80,7 @@ async fn split_where_different(
     }
     let (mut previous, mut samples, mut is_split) = (None::<&Manifest>, Samples::default(), false);
     for manifest in manifests {
-        let scan = match SnapshotFile::scan_backup(store, manifest, Some(&samples), scratch, &crate::silent())
-            .await
-        {
+        let scan = match scan_backup(store, manifest, Some(&samples), scratch, &crate::silent()).await {
             Ok(scan) => scan,
             Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
                 return Err(error);

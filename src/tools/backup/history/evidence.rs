@@ -9,7 +9,7 @@ use super::{Histories, History};
 use crate::archive::segment::{self, Stored};
 use crate::catalog::{Backup, Catalog};
 use crate::layout::{Sample, Samples};
-use crate::snapshot_file::SnapshotFile;
+use crate::scanner::scan_backup;
 use crate::{Result, Store};
 
 /// More than one, because a segment may have only deletes.
@@ -32,7 +32,7 @@ pub(crate) async fn read_samples(
     for Candidate { history, backup, is_same } in candidates {
         let mut samples = match backup {
             Some(Backup { manifest, .. }) if manifest.samples.is_none() && may_download => {
-                let scan = SnapshotFile::scan_backup(store, manifest, None, scratch, &crate::silent()).await;
+                let scan = scan_backup(store, manifest, None, scratch, &crate::silent()).await;
                 unless_damaged(scan)?.unwrap_or_default().samples
             }
             backup => backup.and_then(|backup| backup.manifest.samples.clone()).unwrap_or_default(),

@@ -18,7 +18,7 @@ use kvorum_core::transfer::{FailureReason as Reason, PruneResult, UnrelatedHisto
 use crate::catalog::Catalog;
 use crate::history::{Histories, audit, infer};
 use crate::layout::{self, ChainHeader, Manifest};
-use crate::snapshot_file::SnapshotFile;
+use crate::scanner::check_backup;
 use crate::{Result, Store};
 use plan::Deletions;
 pub(crate) use plan::Scope;
@@ -121,7 +121,7 @@ async fn mark_if_damaged(
     manifest: &Manifest,
     scratch: &Path,
 ) -> Result<()> {
-    match SnapshotFile::check_backup(store, manifest, scratch, &crate::silent()).await {
+    match check_backup(store, manifest, scratch, &crate::silent()).await {
         Err(error) if error.reason.is_transient() || error.reason == Reason::LocalIoError => {
             return Err(error);
         }

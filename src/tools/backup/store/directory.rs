@@ -17,6 +17,8 @@ use crate::layout::{ARCHIVE, BACKUPS, HISTORIES};
 use crate::load::blocking;
 
 const LIST_BATCH: usize = 4096;
+/// Linux's magic numbers of ext4, XFS, Btrfs, ZFS and overlayfs. Their type differs between platforms.
+const LOCAL_FILE_SYSTEMS: [i128; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0x794c_7630];
 
 pub(super) fn local_error(error: io::Error) -> Error {
     Error::Generic { store: "file", source: error.into() }
@@ -59,6 +61,24 @@ fn describe(start: &Path, directory: &str, entry: &DirEntry) -> io::Result<Optio
 fn staged_name(file: &str) -> Option<&str> {
     let name = file.trim_end_matches(|char: char| char.is_ascii_digit());
     name.strip_suffix('#').filter(|_| name.len() < file.len())
+}
+
+fn staging_files(file: &Path) -> impl Iterator<Item = PathBuf> {
+    let siblings = file.parent().and_then(|parent| fs::read_dir(parent).ok());
+    let paths = siblings.into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.filter(move |path| path.to_str().and_then(staged_name).is_some_and(|name| Path::new(name) == file))
+}
+
+/// Syncs what an upload has written so far, if that is on a local disk. A mounted bucket may upload the whole file for
+/// each sync.
+fn sync_staged(file: &Path) -> io::Result<()> {
+    let staged = staging_files(file).filter(|path| is_on_local_disk(path));
+    staged.map(fs::File::open).try_for_each(|file| file?.sync_data())
+}
+
+fn is_on_local_disk(path: &Path) -> bool {
+    cfg!(target_os = "linux")
+        && rustix::fs::statfs(path).is_ok_and(|found| LOCAL_FILE_SYSTEMS.contains(&found.f_type.into()))
 }
 
 /// Another process may delete any file at any time.
@@ -122,11 +142,8 @@ impl Upload {
         if std::mem::replace(&mut self.is_finished, true) {
             return;
         }
-        let siblings = self.file.parent().and_then(|parent| fs::read_dir(parent).ok());
-        for path in siblings.into_iter().flatten().flatten().map(|entry| entry.path()) {
-            if path.to_str().and_then(staged_name).is_some_and(|name| Path::new(name) == self.file) {
-                let _ = fs::remove_file(path);
-            }
+        for path in staging_files(&self.file) {
+            let _ = fs::remove_file(path);
         }
         // The rename precedes the sync of the directory, which can fail too.
         let _ = fs::remove_file(&self.file);
@@ -136,8 +153,13 @@ impl Upload {
 
 #[async_trait::async_trait]
 impl MultipartUpload for Upload {
+    /// Syncs each part. Otherwise the kernel writes gigabytes at once, and the WAL of a member on that disk waits.
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        self.inner.put_part(data)
+        let (write, file) = (self.inner.put_part(data), self.file.clone());
+        Box::pin(async move {
+            write.await?;
+            blocking(move || sync_staged(&file)).await.map_err(local_error)
+        })
     }
 
     async fn complete(&mut self) -> Result<PutResult, Error> {
