@@ -61,6 +61,21 @@ fn the_wrapper_runs_the_comparison_and_updates_a_page() {
 }
 
 #[test]
+fn the_bulk_benchmark_counts_the_bytes_between_members() {
+    story(Turn::Shared, LIMIT, async |bench| {
+        let mut command = command(program("kvorum-bench"), "bulk --rows create --mb 2", bench.folder());
+        let (code, page, log) =
+            outcome(command.args(["--kvorum", program("kvorum"), "--etcd"]).arg(etcd().path)).await;
+        assert_eq!(code, Some(0), "{log}");
+        let (_, cells) = page.split_once("| MB between members | ").expect(&page);
+        let megabytes: Vec<f64> = cells.split(" | ").take(2).map(|cell| cell.parse().unwrap()).collect();
+        // Two followers each get 1 MB of Pods, which etcd does not compress.
+        assert!(megabytes[0] > 0.1 && megabytes[1] > 1.9, "{page}");
+        assert_eq!(files_in(bench.folder()), [""; 0]);
+    });
+}
+
+#[test]
 fn a_signal_to_the_wrapper_ends_the_benchmark_and_deletes_its_data() {
     story(Turn::Shared, LIMIT, async |bench| {
         let line = "bench versus-etcd --kvorum-only --rows keys-get --seconds 3600 --scale 0.01 --kvorum";
@@ -141,6 +156,8 @@ fn bad_input_is_named_before_a_cluster_starts() {
             ("versus-etcd --nosuch", 1, "unexpected argument '--nosuch'"),
             ("workloads --rows idle,busy", 128, "unknown row \"busy\"; valid rows are idle, "),
             ("workloads", 128, "--scale (KVORUM_WORKLOAD_SCALE) is \"half\"; use a number from"),
+            ("bulk --mb 0", 128, "--mb is \"0\"; use a number from"),
+            ("bulk --rows create,busy", 1, "possible values: create, maintenance, delay"),
             ("large-store --gb 0", 128, "--gb (KVORUM_STORE_GB) is \"0\"; use a number from"),
         ] {
             let mut command = command(program("kvorum-bench"), line, bench.folder());

@@ -1,11 +1,14 @@
 //! `kvorum-bench`: starts clusters on this machine, puts load on them and writes the results as Markdown.
 //!
-//! The three benchmarks share one cluster launcher, one set of `/proc` readers and one page writer. `versus-etcd`
+//! The benchmarks share one cluster launcher, one set of `/proc` readers and one page writer. `versus-etcd`
 //! uses the load generator of `kvorumctl bench`. docs/benchmarks.md describes the methods.
 
+mod bulk;
 mod cluster;
+mod figures;
 mod flags;
 mod large_store;
+mod machine;
 mod output;
 mod page;
 mod pods;
@@ -41,6 +44,8 @@ enum Benchmark {
     VersusEtcd(versus::Flags),
     /// Compares Kvorum and etcd while idle, at a light load and at the load of Kubernetes
     Workloads(workloads::Flags),
+    /// Compares Kvorum and etcd in moving data, and with a delay between the members
+    Bulk(bulk::Flags),
     /// Times restarts, backups and other maintenance of large stores under a memory limit (needs root)
     LargeStore(large_store::Flags),
 }
@@ -69,6 +74,7 @@ impl Benchmark {
             match self {
                 Benchmark::VersusEtcd(flags) => versus::run(flags).await,
                 Benchmark::Workloads(flags) => wait::unless_interrupted(workloads::run(flags)).await?,
+                Benchmark::Bulk(flags) => wait::unless_interrupted(bulk::run(flags)).await?,
                 Benchmark::LargeStore(flags) => wait::unless_interrupted(large_store::run(flags)).await?,
             }
         })

@@ -1,8 +1,8 @@
-//! Identifies the programs that a benchmark runs, before it starts a cluster.
+//! Identifies the programs of a benchmark before it starts a cluster, and runs its tools.
 
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 
 /// Returns the version line of the server that `flag` names.
 pub(crate) fn server_version(flag: &str, binary: &str) -> Result<String> {
@@ -14,6 +14,21 @@ pub(crate) fn output(flag: &str, binary: &str, argument: &str) -> Result<String>
     let output = Command::new(binary).arg(argument).stdin(Stdio::null()).output();
     let output = output.map_err(|error| anyhow!("starting {binary:?}: {error}; set {flag} to its path"))?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Runs a tool such as kvorumctl until it ends, and fails if it does.
+pub(crate) async fn run(binary: &str, arguments: &[&str]) -> Result<()> {
+    let mut process = tokio::process::Command::new(binary);
+    // These variables are meant for the user's own cluster and backups.
+    for (variable, _) in std::env::vars_os() {
+        if variable.as_encoded_bytes().starts_with(b"ETCDCTL_") {
+            process.env_remove(variable);
+        }
+    }
+    let output = process.args(arguments).kill_on_drop(true).output().await?;
+    let log = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{binary} {} failed: {}", arguments.join(" "), log.trim_end());
+    Ok(())
 }
 
 /// Prefers Kvorum's own version, because its first line reports the etcd version it is compatible with.

@@ -1,4 +1,4 @@
-//! What the members have used, according to `/proc` and their data directories.
+//! What the members have used, according to `/proc`, their block device and their data directories.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -13,18 +13,13 @@ const UNREADABLE: &str = "cannot read a member's counters in /proc";
 pub(crate) struct Meter {
     pids: Vec<u32>,
     cpu: cpu::Usage,
-    written_bytes: Option<u64>,
+    device: DeviceMeter,
     wake_ups: u64,
 }
 
 impl Meter {
     pub(crate) fn start(pids: Vec<u32>) -> Meter {
-        Meter {
-            cpu: cpu::Usage::now(&pids),
-            written_bytes: written_bytes(&pids),
-            wake_ups: wake_ups(&pids),
-            pids,
-        }
+        Meter { device: DeviceMeter::start(), cpu: cpu::Usage::now(&pids), wake_ups: wake_ups(&pids), pids }
     }
 
     /// Returns the user and system time since the start. Like the other counters, it is a sum over the processes.
@@ -32,16 +27,46 @@ impl Meter {
         Ok(cpu::Usage::now(&self.pids).since(&self.cpu).servers.context(UNREADABLE)?.as_secs_f64())
     }
 
-    /// Returns the bytes that the processes have caused to be written to storage.
-    pub(crate) fn written_bytes(&self) -> Result<f64> {
-        let (before, now) = self.written_bytes.zip(written_bytes(&self.pids)).context(UNREADABLE)?;
-        Ok(now.saturating_sub(before) as f64)
+    /// See [`DeviceMeter::written_bytes`].
+    pub(crate) fn written_bytes(&self) -> Option<f64> {
+        self.device.written_bytes()
     }
 
     /// Returns how often a thread went to sleep. Threads that have exited are missing.
     pub(crate) fn wake_ups(&self) -> f64 {
         wake_ups(&self.pids) as f64 - self.wake_ups as f64
     }
+}
+
+/// Counts writes at the block device of `$TMPDIR`. A process's own count, `write_bytes`, includes the whole of each
+/// folio that it dirties, although the file system writes only the changed blocks.
+pub(crate) struct DeviceMeter(Option<u64>);
+
+impl DeviceMeter {
+    pub(crate) fn start() -> DeviceMeter {
+        DeviceMeter(device_written_bytes())
+    }
+
+    /// Returns the bytes that all processes have written since the start, or `None` if there is no such device.
+    pub(crate) fn written_bytes(&self) -> Option<f64> {
+        Some(device_written_bytes()?.saturating_sub(self.0?) as f64)
+    }
+}
+
+/// Returns the CPU time of the children that still run, `pids`, and of all that have ended. Unlike a [`Meter`], it
+/// allows processes to start and end during a measurement.
+pub(crate) fn children_cpu_seconds(pids: &[u32]) -> Result<f64> {
+    // The positions of `utime` and `cutime` after the program's name. The system time follows each.
+    const OWN: usize = 11;
+    const ENDED_CHILDREN: usize = 13;
+    let ticks = |pid: u32, field: usize| -> Option<u64> {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let times = stat.rsplit_once(')')?.1.split_whitespace().skip(field).take(2);
+        times.map(|time| time.parse::<u64>().ok()).sum()
+    };
+    let running: u64 = pids.iter().filter_map(|pid| ticks(*pid, OWN)).sum();
+    let ended = ticks(std::process::id(), ENDED_CHILDREN).context(UNREADABLE)?;
+    Ok((running + ended) as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
 /// Returns the largest resident memory of the processes, including mapped files.
@@ -74,8 +99,22 @@ fn largest_megabytes(pids: &[u32], label: &str) -> Result<f64> {
     Ok(kibibytes.context(UNREADABLE)? as f64 * 1024e-6)
 }
 
-fn written_bytes(pids: &[u32]) -> Option<u64> {
-    pids.iter().map(|pid| read_counter(format!("/proc/{pid}/io"), "write_bytes:")).sum()
+/// Syncs the file system of `$TMPDIR`, and returns the bytes that its block device has written since boot.
+#[cfg(target_os = "linux")]
+fn device_written_bytes() -> Option<u64> {
+    use rustix::fs::{major, minor, syncfs};
+
+    let directory = fs::File::open(std::env::temp_dir()).ok()?;
+    let device = directory.metadata().ok()?.dev();
+    syncfs(&directory).ok()?;
+    let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
+    // The kernel counts sectors of 512 bytes, whatever the device has.
+    Some(stat.split_whitespace().nth(6)?.parse::<u64>().ok()? * 512)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn device_written_bytes() -> Option<u64> {
+    None
 }
 
 fn wake_ups(pids: &[u32]) -> u64 {

@@ -8,6 +8,10 @@ use tokio::time::{sleep, timeout};
 
 /// The limit for anything that does not depend on the amount of data.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The limit for anything that does.
+pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_mins(60);
+/// An added pause between attempts, so that they cost the servers little of the CPU time that is measured.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Repeats `attempt` until it succeeds. After `limit`, fails with its last error.

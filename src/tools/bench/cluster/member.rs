@@ -8,8 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, anyhow};
 use kvorum_client::{Client, Names, Timeouts, Tls};
 
-use super::Spec;
 use super::cgroup::Cgroup;
+use super::network::Proxy;
+use super::{Addresses, Spec};
 use crate::output::say;
 
 /// Longer than the servers' own request timeout.
@@ -29,6 +30,7 @@ pub(crate) struct Member {
     process: Option<Child>,
     log: PathBuf,
     cgroup: Option<Cgroup>,
+    _proxy: Option<Proxy>,
 }
 
 impl Member {
@@ -38,7 +40,7 @@ impl Member {
         tls: &Tls,
         directory: &Path,
         name: String,
-        [endpoint, peer_url]: [String; 2],
+        Addresses { endpoint, listen_peer_url, peer_url, proxy }: Addresses,
     ) -> Result<Member> {
         let (data_dir, log) = (directory.join(&name), directory.join(format!("{name}.log")));
         let cgroup = spec.memory_limit.as_ref().map(|limit| Cgroup::create(&name, limit)).transpose()?;
@@ -55,14 +57,26 @@ impl Member {
             .args(["--name", &name, "--data-dir"])
             .arg(&data_dir)
             .args(["--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
+            .args(["--listen-peer-urls", &listen_peer_url, "--initial-advertise-peer-urls", &peer_url])
             .args(&spec.flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(fs::File::create(&log).context("creating a log file")?);
         let client = Client::connect_with(tls.clone(), Names::default(), [&endpoint], TIMEOUTS)?;
         let tls = tls.clone();
-        Ok(Member { name, endpoint, peer_url, data_dir, client, tls, command, process: None, log, cgroup })
+        Ok(Member {
+            name,
+            endpoint,
+            peer_url,
+            data_dir,
+            client,
+            tls,
+            command,
+            process: None,
+            log,
+            cgroup,
+            _proxy: proxy,
+        })
     }
 
     pub(super) fn add_flags<'a>(&mut self, flags: impl IntoIterator<Item = &'a str>) {

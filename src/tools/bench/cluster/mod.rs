@@ -2,6 +2,8 @@
 
 mod cgroup;
 mod member;
+mod network;
+pub(crate) mod replace;
 mod security;
 
 use std::net::TcpListener;
@@ -15,6 +17,8 @@ use crate::output::say;
 use crate::wait::{SHORT_TIMEOUT, until};
 pub(crate) use cgroup::MemoryLimit;
 pub(crate) use member::Member;
+pub(crate) use network::Network;
+use network::Proxy;
 
 /// What all members of a cluster have in common.
 #[derive(Clone, Default)]
@@ -28,6 +32,17 @@ pub(crate) struct Spec {
     pub inherits_settings: bool,
     /// The limit of each member.
     pub memory_limit: Option<MemoryLimit>,
+    /// Without it, the members connect to each other directly.
+    pub network: Option<Network>,
+}
+
+/// The URLs of one member.
+struct Addresses {
+    endpoint: String,
+    listen_peer_url: String,
+    /// The URL of the proxy, if there is one.
+    peer_url: String,
+    proxy: Option<Proxy>,
 }
 
 /// Dropping it kills the members and then deletes their data.
@@ -51,35 +66,53 @@ pub(crate) struct Leadership {
 
 impl Cluster {
     /// Starts the members and waits until they are healthy.
-    pub(crate) async fn start(mut spec: Spec) -> Result<Cluster> {
+    pub(crate) async fn start(spec: Spec) -> Result<Cluster> {
+        let mut cluster = Cluster::prepare(spec)?;
+        cluster.launch().await?;
+        Ok(cluster)
+    }
+
+    /// Configures the members without starting them.
+    pub(crate) fn prepare(mut spec: Spec) -> Result<Cluster> {
         let directory = temporary_directory()?;
         let mut tls = Tls::default();
         if spec.is_secure {
             tls = security::write_certificates(directory.path()).context("creating certificates")?;
             spec.flags.extend(security::server_flags(directory.path()));
         }
-        let urls = free_urls(&spec, spec.members)?;
+        let addresses = free_addresses(&spec, spec.members)?;
         let timeouts = Timeouts { call: Duration::from_secs(10), ..Timeouts::default() };
-        let endpoints = urls.iter().map(|[endpoint, _]| endpoint);
+        let endpoints = addresses.iter().map(|addresses| &addresses.endpoint);
         let client = Client::connect_with(tls.clone(), Names::default(), endpoints, timeouts)?.patient(true);
         let mut cluster = Cluster { client, members: Vec::new(), spec, tls, members_created: 0, directory };
-        for urls in urls {
-            cluster.create_member(urls)?;
+        for addresses in addresses {
+            cluster.create_member(addresses)?;
         }
         cluster.configure(0, "new");
-        cluster.members.iter_mut().try_for_each(Member::start)?;
-        cluster.wait_until_healthy().await?;
-        if cluster.spec.is_secure {
-            let user = security::enable_auth(&cluster.client).await?;
-            cluster.client = cluster.client.clone().as_user(user);
-        }
         Ok(cluster)
+    }
+
+    /// Starts the members of a prepared cluster and waits until they are healthy.
+    pub(crate) async fn launch(&mut self) -> Result<()> {
+        self.members.iter_mut().try_for_each(Member::start)?;
+        self.wait_until_healthy().await?;
+        if self.spec.is_secure {
+            let user = security::enable_auth(&self.client).await?;
+            self.client = self.client.clone().as_user(user);
+        }
+        Ok(())
+    }
+
+    /// Returns the value of `--initial-cluster`.
+    pub(crate) fn initial_cluster(&self) -> String {
+        let peers = self.members.iter().map(|member| format!("{}={}", member.name, member.peer_url));
+        peers.collect::<Vec<_>>().join(",")
     }
 
     /// Prepares a member that joins the others. The caller adds it to the membership and starts it.
     pub(crate) fn prepare_joining_member(&mut self) -> Result<&mut Member> {
         let index = self.members.len();
-        self.create_member(free_urls(&self.spec, 1)?.remove(0))?;
+        self.create_member(free_addresses(&self.spec, 1)?.remove(0))?;
         self.configure(index, "existing");
         Ok(&mut self.members[index])
     }
@@ -137,19 +170,18 @@ impl Cluster {
         outcome
     }
 
-    fn create_member(&mut self, urls: [String; 2]) -> Result<()> {
+    fn create_member(&mut self, addresses: Addresses) -> Result<()> {
         let name = format!("m{}", self.members_created);
-        self.members.push(Member::new(&self.spec, &self.tls, self.directory.path(), name, urls)?);
+        self.members.push(Member::new(&self.spec, &self.tls, self.directory.path(), name, addresses)?);
         self.members_created += 1;
         Ok(())
     }
 
     /// Gives the member list and the `--initial-cluster-state` to the members from `first` on.
     fn configure(&mut self, first: usize, state: &str) {
-        let peers: Vec<_> =
-            self.members.iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
+        let peers = self.initial_cluster();
         for member in &mut self.members[first..] {
-            member.add_flags(["--initial-cluster", &peers.join(","), "--initial-cluster-state", state]);
+            member.add_flags(["--initial-cluster", &peers, "--initial-cluster-state", state]);
         }
     }
 
@@ -173,15 +205,20 @@ pub(crate) fn temporary_directory() -> Result<TempDir> {
         .context("creating a data directory; set TMPDIR to a writable directory")
 }
 
-/// Returns a client URL and a peer URL for each of `count` members, all on distinct free ports.
-fn free_urls(spec: &Spec, count: usize) -> Result<Vec<[String; 2]>> {
+/// Returns the addresses of `count` members, all on distinct free ports.
+fn free_addresses(spec: &Spec, count: usize) -> Result<Vec<Addresses>> {
     let scheme = if spec.is_secure { "https" } else { "http" };
-    let mut held = Vec::new();
-    let mut url = || -> Result<String> {
-        let listener = TcpListener::bind("127.0.0.1:0").context("finding free ports")?;
-        let url = format!("{scheme}://{}", listener.local_addr()?);
-        held.push(listener);
-        Ok(url)
-    };
-    (0..count).map(|_| Ok([url()?, url()?])).collect()
+    let bind = || TcpListener::bind("127.0.0.1:0").context("finding free ports");
+    let (mut held, mut addresses) = (Vec::new(), Vec::new());
+    for _ in 0..count {
+        let listeners = [bind()?, bind()?];
+        let (client, peer) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
+        held.push(listeners);
+        let proxy = spec.network.as_ref().map(|network| Proxy::start(network, peer)).transpose()?;
+        let advertised = proxy.as_ref().map_or(peer, |proxy| proxy.address);
+        let [endpoint, listen_peer_url, peer_url] =
+            [client, peer, advertised].map(|address| format!("{scheme}://{address}"));
+        addresses.push(Addresses { endpoint, listen_peer_url, peer_url, proxy });
+    }
+    Ok(addresses)
 }

@@ -3,7 +3,6 @@
 //!
 //! A failed request, a change of leader or an OOM kill fails the run. Times and sizes are only reported.
 
-mod replace;
 mod verify;
 
 use std::path::PathBuf;
@@ -16,18 +15,17 @@ use kvorum_proto::etcdserverpb as pb;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, MemoryLimit, Spec, temporary_directory};
+use crate::cluster::{Cluster, MemoryLimit, Spec, replace, temporary_directory};
 use crate::flags::parse_number;
 use crate::output::say;
 use crate::page::Section;
 use crate::traffic::{connect, fill, light_load, revision};
 use crate::usage::{anonymous_megabytes, disk_megabytes};
-use crate::wait::{until, within};
+use crate::wait::{OPERATION_TIMEOUT, until, within};
 use crate::{pods, program};
 use verify::{check_equal_stores, wait_for_pods};
 
 const MEMORY_LIMIT: u64 = 2 << 30;
-const OPERATION_TIMEOUT: Duration = Duration::from_mins(60);
 const CLUSTER_TIMEOUT: Duration = Duration::from_hours(5);
 
 /// The member count and the section of each cluster.
@@ -192,7 +190,8 @@ impl Store {
 
     async fn replace(&mut self, index: usize) -> Result<()> {
         self.measure("replace a member", Some(index), async |store| {
-            let member = replace::replace_member(&mut store.cluster, index).await?;
+            replace::remove_member(&mut store.cluster, index).await?;
+            let member = replace::add_member(&mut store.cluster).await?;
             wait_for_pods(member, store.pods).await
         })
         .await
@@ -258,17 +257,6 @@ impl Store {
     async fn run_backup(&self, command: &str) -> Result<()> {
         let endpoints = format!("--endpoints={}", self.cluster.members[0].endpoint);
         let store = format!("--store=file://{}/store", self.backups.path().display());
-        let mut process = tokio::process::Command::new(&self.kvorumctl);
-        // These variables are meant for the user's own cluster and backups.
-        for (variable, _) in std::env::vars_os() {
-            if variable.as_encoded_bytes().starts_with(b"ETCDCTL_") {
-                process.env_remove(variable);
-            }
-        }
-        let output =
-            process.args(["backup", &endpoints, &store, command]).kill_on_drop(true).output().await?;
-        let log = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "kvorumctl backup {command} failed: {}", log.trim_end());
-        Ok(())
+        program::run(&self.kvorumctl, &["backup", &endpoints, &store, command]).await
     }
 }

@@ -4,11 +4,10 @@ use anyhow::{Result, ensure};
 use kvorum_core::types::Revision;
 use kvorum_proto::etcdserverpb as pb;
 
-use super::OPERATION_TIMEOUT;
 use crate::cluster::Member;
 use crate::pods;
 use crate::traffic::end_of;
-use crate::wait::until;
+use crate::wait::{OPERATION_TIMEOUT, until};
 
 /// Waits until the member has every Pod, and checks the last one.
 pub(super) async fn wait_for_pods(member: &mut Member, count: usize) -> Result<()> {

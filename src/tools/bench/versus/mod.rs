@@ -6,7 +6,6 @@
 mod chart;
 mod disruption;
 mod etcd_tool;
-mod machine;
 mod results;
 mod rows;
 mod sampling;
@@ -184,7 +183,7 @@ impl<'a> Contender<'a> {
             flags: vec!["--log-level=error".to_owned(), format!("--quota-backend-bytes={quota}")],
             is_secure: setup == Setup::Secure,
             inherits_settings: true,
-            memory_limit: None,
+            ..Spec::default()
         };
         let mut cluster = Cluster::start(spec).await?;
         let sample = sampling::take(&mut cluster, setup, &Work::Fill, plan).await?;

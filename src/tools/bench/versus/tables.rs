@@ -4,7 +4,8 @@ use std::fmt::Write;
 
 use super::results::{Metric, format_value, ratio};
 use super::rows::{COUNTED_REQUESTS, DISRUPTION_ROUNDS_MAX, Row, Scale};
-use super::{Contender, Plan, QUOTA_GIB, etcd_tool, machine};
+use super::{Contender, Plan, QUOTA_GIB, etcd_tool};
+use crate::machine;
 
 const LOAD_COLUMNS: [Metric; 6] =
     [Metric::Rate, Metric::P50, Metric::P99, Metric::P999, Metric::ServerCpu, Metric::ClientCpu];

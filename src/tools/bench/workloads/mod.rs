@@ -5,13 +5,13 @@
 mod events;
 mod kubernetes;
 
-use std::fmt::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Spec};
+use crate::figures::{Figures, HEADER, compare};
 use crate::flags::{BadFlag, parse_number};
 use crate::output::say;
 use crate::page::Section;
@@ -40,8 +40,6 @@ const SETTLE: Duration = Duration::from_secs(5);
 const ROW_TIMEOUT: Duration = Duration::from_mins(100);
 const SECTION: Section =
     Section { name: "workloads", heading: "# Workloads at a fixed rate", replaces_page: false };
-
-type Figures = Vec<(&'static str, f64)>;
 
 #[derive(clap::Args)]
 pub(crate) struct Flags {
@@ -75,20 +73,16 @@ pub(crate) async fn run(flags: &Flags) -> Result<()> {
         events::check_available().await?;
     }
     let mut table = format!(
-        "Measured on {} and {} CPUs. The Kubernetes load is scaled by {scale}.\n{}\n\n\
-         | workload | metric | kvorum | etcd | ratio |\n|---|---|--:|--:|--:|\n",
+        "Measured on {} and {} CPUs. The Kubernetes load is scaled by {scale}.\n{}\n\n{HEADER}",
         version.replace(" Version:", ""),
         std::thread::available_parallelism()?,
         pods::describe()?,
     );
-    for row @ (name, mut title, _) in rows {
+    for row @ (name, title, _) in rows {
         let ours =
             measure(&flags.kvorum, row, scale, flags.keep).await.context(format!("{name} on kvorum"))?;
         let theirs = measure(&flags.etcd, row, scale, flags.keep).await.context(format!("{name} on etcd"))?;
-        for ((metric, ours), (_, theirs)) in ours.into_iter().zip(theirs) {
-            let (title, ratio) = (std::mem::take(&mut title), format_ratio(ours / theirs));
-            writeln!(table, "| {title} | {metric} | {} | {} | {ratio} |", round(ours), round(theirs))?;
-        }
+        table += &compare(title, ours, theirs);
     }
     SECTION.publish(flags.out.as_deref().unwrap_or_default(), &table, None)
 }
@@ -146,7 +140,7 @@ async fn light(cluster: &Cluster) -> Result<Figures> {
     Ok(vec![
         ("CPU us per put", used.cpu_seconds()? * 1e6 / count),
         ("wake-ups per put", used.wake_ups() / count),
-        ("kB written per put", used.written_bytes()? / 1e3 / count),
+        ("kB written per put", used.written_bytes().unwrap_or(f64::NAN) / 1e3 / count),
         ("p50 ms", puts.millis(0.5)),
         ("p99 ms", puts.millis(0.99)),
     ])
@@ -179,7 +173,7 @@ async fn history(cluster: &Cluster, values: Values) -> Result<Figures> {
     sleep(SETTLE).await;
     Ok(vec![
         ("MB on disk", disk_megabytes(&cluster.members[0].data_dir)),
-        ("MB written", used.written_bytes()? / 1e6),
+        ("MB written", used.written_bytes().unwrap_or(f64::NAN) / 1e6),
         ("CPU s", used.cpu_seconds()?),
     ])
 }
@@ -193,7 +187,7 @@ async fn kubernetes(cluster: &Cluster, scale: f64) -> Result<Figures> {
     let seconds = kubernetes::DURATION.as_secs_f64();
     Ok(vec![
         ("CPU ms per second", used.cpu_seconds()? * 1e3 / seconds),
-        ("MB written per second", used.written_bytes()? / 1e6 / seconds),
+        ("MB written per second", used.written_bytes().unwrap_or(f64::NAN) / 1e6 / seconds),
         ("Pod update, p50 ms", pods.millis(0.5)),
         ("Pod update, p99 ms", pods.millis(0.99)),
         ("Lease update, p99 ms", leases.millis(0.99)),
@@ -201,19 +195,6 @@ async fn kubernetes(cluster: &Cluster, scale: f64) -> Result<Figures> {
         ("anonymous MB", anonymous_megabytes(&cluster.pids())?),
         ("MB on disk", disk_megabytes(&cluster.members[0].data_dir)),
     ])
-}
-
-fn round(value: f64) -> String {
-    let decimals = [100.0, 10.0].iter().filter(|limit| value < **limit).count();
-    format!("{value:.decimals$}")
-}
-
-fn format_ratio(ratio: f64) -> String {
-    match ratio {
-        ratio if !ratio.is_finite() => "-".to_owned(),
-        ratio if ratio < 0.01 => format!("**{ratio:.3}**"),
-        ratio => format!("**{ratio:.2}**"),
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::usage::read_counter;
 
-pub(super) fn describe() -> String {
+pub(crate) fn describe() -> String {
     let cpus = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
     let info = read("/proc/cpuinfo");

@@ -8,21 +8,26 @@ use kvorum_client::{Client, Consistency, Role};
 use kvorum_core::types::MemberId;
 use kvorum_proto::etcdserverpb as pb;
 
-use super::OPERATION_TIMEOUT;
-use crate::cluster::{Cluster, Member};
-use crate::wait::{SHORT_TIMEOUT, until};
+use super::{Cluster, Member};
+use crate::wait::{OPERATION_TIMEOUT, RETRY_PAUSE, SHORT_TIMEOUT, until};
 
-/// Returns the new member, once it is a voter.
-pub(super) async fn replace_member(cluster: &mut Cluster, index: usize) -> Result<&mut Member> {
+/// Kills a member, deletes its data and removes it from the membership.
+pub(crate) async fn remove_member(cluster: &mut Cluster, index: usize) -> Result<()> {
     let old = cluster.members.remove(index);
     let id = old.client.status().await?.header.context("the status has no header")?.member_id;
     old.destroy()?;
     let client = cluster.members[cluster.leadership().await?.leader].client.clone();
-    remove(&client, MemberId(id)).await?;
+    remove(&client, MemberId(id)).await
+}
+
+/// Returns the new member, once it is a voter.
+pub(crate) async fn add_member(cluster: &mut Cluster) -> Result<&mut Member> {
+    let client = cluster.members[cluster.leadership().await?.leader].client.clone();
     let new = cluster.prepare_joining_member()?;
     let learner = add_learner(&client, &new.peer_url).await?;
     new.start()?;
     until("the promotion", OPERATION_TIMEOUT, async || {
+        tokio::time::sleep(RETRY_PAUSE).await;
         // A learner that has exited ends the wait, and the check below reports it.
         if new.check_running().is_ok() {
             client.promote_member(learner, None).await?;

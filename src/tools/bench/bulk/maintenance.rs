@@ -1,0 +1,194 @@
+//! Measures a backup, a member's return, its replacement and a restore, on two versions of each Pod.
+//!
+//! After each measurement, every Pod is read from the members that received data.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use kvorum_proto::etcdserverpb as pb;
+use tokio::time::sleep;
+
+use super::{Contender, MEMBERS, Results, Server, cost};
+use crate::cluster::{Cluster, Member, replace, temporary_directory};
+use crate::figures::Figures;
+use crate::traffic::{end_of, put};
+use crate::usage::disk_megabytes;
+use crate::wait::{OPERATION_TIMEOUT, RETRY_PAUSE, until, within};
+use crate::{pods, program};
+
+/// With a short log, a member that was down needs a snapshot, as it does in a busy cluster.
+const SHORT_LOG: [&str; 2] = ["--snapshot-count=200", "--snapshot-catchup-entries=50"];
+/// Enough entries for two checkpoints.
+const PURGING_PUTS: usize = 500;
+/// Lets earlier work end. etcd also refuses a new member until the others have been connected for five seconds.
+const QUIET_TIME: Duration = Duration::from_secs(6);
+/// etcd can hold a read that came too early until its request timeout.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const BACKED_UP_VERSION: u64 = 1;
+/// One Pod in this many changes while the member is down.
+const CHANGE_STRIDE: usize = 50;
+const PAGE_SIZE: usize = 500;
+
+pub(super) async fn measure(contender: &Contender<'_>) -> Result<Results> {
+    let directory = temporary_directory()?;
+    let backup = directory.path().join("backup").display().to_string();
+    let mut cluster = Cluster::start(contender.spec(Duration::ZERO, &SHORT_LOG)).await?;
+    let outcome = maintain(contender, &mut cluster, &backup).await;
+    let mut results = cluster.finish(outcome, contender.flags.keep)?;
+
+    let standby = (contender.server == Server::Kvorum).then_some("--kvorum-standby");
+    let mut cluster = Cluster::prepare(contender.spec(Duration::ZERO, standby.as_slice()))?;
+    let outcome = restore(contender, &mut cluster, &backup).await;
+    results
+        .push(contender.report("restore to three members", cluster.finish(outcome, contender.flags.keep))?);
+    Ok(results)
+}
+
+async fn maintain(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str) -> Result<Results> {
+    for version in 0..=BACKED_UP_VERSION {
+        contender.write_pods(cluster, version).await?;
+    }
+    sleep(QUIET_TIME).await;
+    Ok(vec![
+        contender.report("back up to a directory", back_up(contender, cluster, backup).await)?,
+        contender.report("a member returns after 2% changed", bring_back(cluster, contender.pods).await)?,
+        contender.report("replace a member", replace_follower(cluster, contender.pods).await)?,
+    ])
+}
+
+async fn back_up(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str) -> Result<Figures> {
+    let endpoints = format!("--endpoints={}", cluster.members[cluster.leadership().await?.leader].endpoint);
+    let store = format!("--store=file://{backup}");
+    let (tool, arguments) = match contender.server {
+        Server::Kvorum => (&contender.flags.kvorumctl, ["backup", "save", &store, &endpoints]),
+        Server::Etcd => (&contender.flags.etcdctl, ["snapshot", "save", backup, &endpoints]),
+    };
+    let mut figures = cost::measure(cluster, async |_| program::run(tool, &arguments).await).await?.figures;
+    figures.push(("MB of backup", disk_megabytes(Path::new(backup))));
+    Ok(figures)
+}
+
+async fn bring_back(cluster: &mut Cluster, count: usize) -> Result<Figures> {
+    let leader = cluster.leadership().await?.leader;
+    let (client, follower) = (cluster.members[leader].connect().await?, (leader + 1) % MEMBERS);
+    cluster.members[follower].kill();
+    for pod in (0..count).step_by(CHANGE_STRIDE) {
+        client.put(&put(pods::key(pod), pods::pod(pod, changed_version(pod)))).await?;
+    }
+    // The second round purges what the leader kept while it still expected the follower.
+    for _ in 0..2 {
+        for _ in 0..PURGING_PUTS {
+            client.put(&put("/filler".into(), "v".into())).await?;
+        }
+        sleep(QUIET_TIME).await;
+    }
+    let cost = cost::measure(cluster, async |cluster| {
+        cluster.members[follower].start()?;
+        wait_until_serving(&mut cluster.members[follower]).await
+    })
+    .await?;
+    let member = &cluster.members[follower];
+    check_pods(member, count, changed_version).await?;
+    ensure!(
+        has_received_snapshot(member).await?,
+        "{} caught up from the log instead of a snapshot",
+        member.name
+    );
+    Ok(cost.with_traffic())
+}
+
+async fn replace_follower(cluster: &mut Cluster, count: usize) -> Result<Figures> {
+    let follower = (cluster.leadership().await?.leader + 1) % MEMBERS;
+    replace::remove_member(cluster, follower).await?;
+    sleep(QUIET_TIME).await;
+    // A new member of etcd can idle for seconds between its promotion and its first read, which would flatter Kvorum.
+    let cost = cost::measure(cluster, async |cluster| replace::add_member(cluster).await.map(drop)).await?;
+    wait_until_serving(&mut cluster.members[MEMBERS - 1]).await?;
+    check_pods(&cluster.members[MEMBERS - 1], count, changed_version).await?;
+    Ok(cost.with_traffic())
+}
+
+/// Kvorum restores into running members and etcd into stopped ones, so both measurements include the start.
+async fn restore(contender: &Contender<'_>, cluster: &mut Cluster, backup: &str) -> Result<Figures> {
+    let cost = cost::measure(cluster, async |cluster| {
+        match contender.server {
+            Server::Kvorum => restore_kvorum(&contender.flags.kvorumctl, cluster, backup).await?,
+            Server::Etcd => restore_etcd(&contender.flags.etcdutl, cluster, backup).await?,
+        }
+        try_join_all(cluster.members.iter_mut().map(wait_until_serving)).await.map(drop)
+    })
+    .await?;
+    for member in &cluster.members {
+        check_pods(member, contender.pods, |_| BACKED_UP_VERSION).await?;
+    }
+    Ok(cost.figures)
+}
+
+async fn restore_kvorum(kvorumctl: &str, cluster: &mut Cluster, backup: &str) -> Result<()> {
+    cluster.launch().await?;
+    let endpoints = cluster.client.endpoints().collect::<Vec<_>>().join(",");
+    let store = format!("--store=file://{backup}");
+    program::run(kvorumctl, &["backup", "restore", &store, "--endpoints", &endpoints]).await
+}
+
+async fn restore_etcd(etcdutl: &str, cluster: &mut Cluster, backup: &str) -> Result<()> {
+    let peers = format!("--initial-cluster={}", cluster.initial_cluster());
+    let restores = cluster.members.iter().map(async |member| {
+        let directory = format!("--data-dir={}", member.data_dir.display());
+        let url = format!("--initial-advertise-peer-urls={}", member.peer_url);
+        program::run(
+            etcdutl,
+            &["snapshot", "restore", backup, "--name", &member.name, &directory, &url, &peers],
+        )
+        .await
+    });
+    try_join_all(restores).await?;
+    cluster.members.iter_mut().try_for_each(Member::start)
+}
+
+fn changed_version(pod: usize) -> u64 {
+    BACKED_UP_VERSION + u64::from(pod.is_multiple_of(CHANGE_STRIDE))
+}
+
+/// Waits for a linearizable read. Each attempt has a new connection, so that no client backoff is part of a result.
+async fn wait_until_serving(member: &mut Member) -> Result<()> {
+    let request = pb::RangeRequest { key: pods::key(0), ..Default::default() };
+    until("a linearizable read", OPERATION_TIMEOUT, async || {
+        // A member that has exited ends the wait, and the check below reports it.
+        if member.check_running().is_err() {
+            return Ok(());
+        }
+        let read = within(PROBE_TIMEOUT, async { Ok(member.connect().await?.range(&request).await?) }).await;
+        if read.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+        read.map(drop)
+    })
+    .await?;
+    member.check_running()
+}
+
+async fn has_received_snapshot(member: &Member) -> Result<bool> {
+    let metrics = member.client.http_get("/metrics").await?.text();
+    Ok(metrics
+        .lines()
+        .any(|line| line.starts_with("etcd_network_snapshot_receive_success") && !line.ends_with(" 0")))
+}
+
+/// Fails unless the member has each of `count` Pods at its `version`.
+async fn check_pods(member: &Member, count: usize, version: fn(usize) -> u64) -> Result<()> {
+    let client = member.connect().await?;
+    let mut expected: Vec<_> = (0..count).map(|pod| (pods::key(pod), pod)).collect();
+    expected.sort();
+    for page in expected.chunks(PAGE_SIZE) {
+        let (key, range_end) = (page[0].0.clone(), end_of(pods::PREFIX));
+        let request = pb::RangeRequest { key, range_end, limit: PAGE_SIZE as i64, ..Default::default() };
+        let found = client.range(&request).await.context("reading the Pods back")?.kvs;
+        let expected = page.iter().map(|(key, pod)| (key.clone(), pods::pod(*pod, version(*pod))));
+        let is_equal = found.into_iter().map(|pair| (pair.key, pair.value)).eq(expected);
+        ensure!(is_equal, "{} has wrong Pods from {:?} on", member.name, request.key);
+    }
+    Ok(())
+}

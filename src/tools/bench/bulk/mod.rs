@@ -1,0 +1,176 @@
+//! `bulk`: compares what it costs Kvorum and etcd to move data, and their latency with a delay between the members.
+//!
+//! Each workload gets a new cluster of Kvorum and then of etcd. A failed request or a wrong value fails the workload,
+//! and the results of the others are still written.
+
+mod cost;
+mod delay;
+mod maintenance;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cluster::{Cluster, Network, Spec};
+use crate::figures::{Figures, HEADER, compare};
+use crate::flags::parse_number;
+use crate::output::say;
+use crate::page::Section;
+use crate::traffic::{connect, fill};
+use crate::{machine, pods, program};
+
+const MEMBERS: usize = 3;
+const FILL_CLIENTS: usize = 6;
+/// The same as in the initial load of the Kubernetes workload.
+const PODS_PER_TRANSACTION: usize = 10;
+const SECTION: Section =
+    Section { name: "bulk", heading: "# Moving data and distant members", replaces_page: false };
+
+/// The figures of one server, each with the title of its workload.
+type Results = Vec<(String, Figures)>;
+
+#[derive(clap::Args)]
+pub(crate) struct Flags {
+    /// The etcd binary
+    #[arg(long, value_name = "PATH", default_value = "etcd")]
+    etcd: String,
+    /// The etcdctl binary, which backs up etcd
+    #[arg(long, value_name = "PATH", default_value = "etcdctl")]
+    etcdctl: String,
+    /// The etcdutl binary, which restores etcd
+    #[arg(long, value_name = "PATH", default_value = "etcdutl")]
+    etcdutl: String,
+    /// The kvorum binary
+    #[arg(long, value_name = "PATH", default_value = "kvorum")]
+    kvorum: String,
+    /// The kvorumctl binary, which backs up and restores Kvorum
+    #[arg(long, value_name = "PATH", default_value = "kvorumctl")]
+    kvorumctl: String,
+    /// Size of two versions of all Pods, in MB. Needs ten times as much free disk space
+    #[arg(long, default_value = "500", allow_hyphen_values = true)]
+    mb: String,
+    /// Comma-separated workloads to run
+    #[arg(long, value_delimiter = ',', default_value = "create,maintenance,delay")]
+    rows: Vec<Workload>,
+    /// Markdown file in which to replace or append the results (default: standard output)
+    #[arg(long, value_name = "PATH")]
+    out: Option<String>,
+    /// Keep the logs and data of a cluster that fails
+    #[arg(long, env = "KVORUM_TEST_KEEP", value_parser = clap::builder::FalseyValueParser::new())]
+    keep: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Workload {
+    /// Create Pods in bulk
+    Create,
+    /// Back up, bring a member back, replace a member and restore
+    Maintenance,
+    /// Put and read with 2, 30 and 100 ms between the members
+    Delay,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Server {
+    Kvorum,
+    Etcd,
+}
+
+/// The settings of one server's measurements.
+struct Contender<'a> {
+    server: Server,
+    flags: &'a Flags,
+    pods: usize,
+}
+
+pub(crate) async fn run(flags: &Flags) -> Result<()> {
+    let megabytes = parse_number("--mb", &flags.mb, 1.0..=30_000.0)?;
+    let versions = [
+        program::server_version("--kvorum", &flags.kvorum)?,
+        program::server_version("--etcd", &flags.etcd)?,
+    ];
+    if flags.rows.contains(&Workload::Maintenance) {
+        program::output("--kvorumctl", &flags.kvorumctl, "version")?;
+        program::output("--etcdctl", &flags.etcdctl, "version")?;
+        program::output("--etcdutl", &flags.etcdutl, "version")?;
+    }
+    let pods = (megabytes * 1e6 / 2.0 / pods::pod(0, 0).len() as f64) as usize;
+    let (mut lines, mut errors) = (String::new(), Vec::new());
+    for workload in &flags.rows {
+        match compare_servers(flags, pods, *workload).await {
+            Ok(text) => lines += &text,
+            Err(error) => errors.push(format!("{error:#}")),
+        }
+    }
+    if !lines.is_empty() {
+        let text = format!(
+            "Measured on {}, with {pods} Pods, whose two versions take {megabytes} MB.\n{}.\n\n{HEADER}{lines}",
+            versions.join(" and ").replace(" Version:", ""),
+            machine::describe(),
+        );
+        SECTION.publish(flags.out.as_deref().unwrap_or_default(), &text, None)?;
+    }
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
+
+/// Returns the table's lines for one workload.
+async fn compare_servers(flags: &Flags, pods: usize, workload: Workload) -> Result<String> {
+    let [kvorum, etcd] = [Server::Kvorum, Server::Etcd].map(|server| Contender { server, flags, pods });
+    let ours = kvorum.measure(workload).await.context("kvorum")?;
+    let theirs = etcd.measure(workload).await.context("etcd")?;
+    Ok(ours
+        .into_iter()
+        .zip(theirs)
+        .map(|((title, ours), (_, theirs))| compare(&title, ours, theirs))
+        .collect())
+}
+
+impl Contender<'_> {
+    async fn measure(&self, workload: Workload) -> Result<Results> {
+        match workload {
+            Workload::Create => self.create_pods().await,
+            Workload::Maintenance => maintenance::measure(self).await,
+            Workload::Delay => delay::measure(self).await,
+        }
+    }
+
+    async fn create_pods(&self) -> Result<Results> {
+        let mut cluster = Cluster::start(self.spec(Duration::ZERO, &[])).await?;
+        let outcome = cost::measure(&mut cluster, async |cluster| self.write_pods(cluster, 0).await).await;
+        let cost = cluster.finish(outcome, self.flags.keep);
+        Ok(vec![self.report("create Pods in bulk", cost.map(cost::Cost::with_traffic))?])
+    }
+
+    /// Writes one version of all Pods.
+    async fn write_pods(&self, cluster: &Cluster, version: u64) -> Result<()> {
+        let clients = connect(&cluster.members, FILL_CLIENTS).await?;
+        fill(&clients, self.pods, PODS_PER_TRANSACTION, pods::pod, version).await.map(drop)
+    }
+
+    fn binary(&self) -> &str {
+        match self.server {
+            Server::Kvorum => &self.flags.kvorum,
+            Server::Etcd => &self.flags.etcd,
+        }
+    }
+
+    fn spec(&self, round_trip: Duration, flags: &[&str]) -> Spec {
+        let quota = format!("--quota-backend-bytes={}", (self.pods as u64 * 100_000).max(8 << 30));
+        let common = [quota.as_str(), "--log-level=error"];
+        Spec {
+            binary: self.binary().to_owned(),
+            members: MEMBERS,
+            flags: common.iter().chain(flags).map(|flag| (*flag).to_owned()).collect(),
+            network: Some(Network::with_round_trip(round_trip)),
+            ..Spec::default()
+        }
+    }
+
+    /// Gives a measurement its title, and shows it as progress.
+    fn report(&self, title: &str, figures: Result<Figures>) -> Result<(String, Figures)> {
+        let figures = figures.context(title.to_owned())?;
+        say(&format!("{title}: {}: {figures:.2?}", self.binary()));
+        Ok((title.to_owned(), figures))
+    }
+}
