@@ -57,7 +57,7 @@ fn reported(member: &Member, field: &str) -> u64 {
     let log = member.log_text();
     let line =
         log.lines().rfind(|line| line.contains("received data files")).expect("the member got no snapshot");
-    let (_, rest) = line.split_once(field).unwrap();
+    let (_, rest) = line.split_once("data files").and_then(|(_, fields)| fields.split_once(field)).unwrap();
     rest.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse().ok()).unwrap()
 }
 

@@ -3,12 +3,14 @@
 //! The first member that applies a revision defines it. Every write has a unique value, so each response can be
 //! compared with the history directly, without searching for a linearization.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::types::{LogIndex, Revision};
 use kvorum_state::mvcc::{Event, EventKind, KeyValue, RangeResult};
+use kvorum_storage::compression::unpack;
 
 use crate::trace::{self, count, fail};
 use crate::world::Id;
@@ -20,6 +22,16 @@ const EMPTY: i64 = 1;
 
 pub(crate) fn tag(value: &[u8]) -> String {
     String::from_utf8_lossy(&value[..value.len().min(TAG_BYTES)]).into_owned()
+}
+
+/// Returns the tags of the values that a proposer has compressed. Two lengths precede each zstd frame.
+fn compressed_tags(data: &[u8]) -> Vec<String> {
+    let length = |at: usize| u32::from_le_bytes(data[at..at + 4].try_into().unwrap()) as usize;
+    (8..data.len())
+        .filter(|at| data[*at..].starts_with(&[0x28, 0xb5, 0x2f, 0xfd]))
+        .filter_map(|at| unpack(data.get(at - 8..at + length(at - 4))?))
+        .map(|value| tag(&value))
+        .collect()
 }
 
 fn describe(events: &[Event]) -> String {
@@ -122,7 +134,10 @@ impl History {
     }
 
     pub(crate) fn observe_sent(&mut self, member: Id, data: &[u8]) {
-        let is_in_data = |tag: &str| data.windows(TAG_BYTES).any(|bytes| bytes == tag.as_bytes());
+        let compressed = LazyCell::new(|| compressed_tags(data));
+        let is_in_data = |tag: &String| {
+            data.windows(TAG_BYTES).any(|bytes| bytes == tag.as_bytes()) || compressed.contains(tag)
+        };
         self.unsent.retain(|tag, write| !(write.may_leave(member) && is_in_data(tag)));
     }
 
