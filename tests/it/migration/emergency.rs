@@ -106,10 +106,11 @@ fn a_target_serves_without_its_source_and_yields_to_one_that_has_served_without_
         start(&mut target).await;
         let revision = put(target.client(), "key", "").await;
         start(&mut etcd).await;
-        follower.wait_for(|status| status.source_revision == Some(revision)).await;
+        follower.wait_for(|status| status.source_revision == Some(revision) && status.error.is_none()).await;
 
         target.kill();
-        follower.running.wait_for_line("does not respond").await;
+        // The log may already have this message from the first outage.
+        follower.wait_for(|status| status.error.as_deref() == Some("the target does not respond")).await;
         put(etcd.client(), "by-hand", "value").await;
         target.start();
         follower
