@@ -35,8 +35,8 @@ const RAFT_LAYERS: &[&str] = &[
     "monitor",
     "peer_server",
     "handle",
-    "import_build",
     "import_queue",
+    "import_build",
     "start",
 ];
 
