@@ -216,6 +216,7 @@ pub(crate) fn run(cluster: &mut Cluster, plan: &mut StdRng) -> ! {
             fail("convergence", format_args!("copy {copy} did not reach all members"));
         }
     }
+    interrupt_snapshot(cluster, plan);
     // The leader ends a build that was left behind after 120 of these.
     if !cluster.run_until(limit + 120 * config().link_unit(), |world| {
         world.all_members(|machine| !has_pins(machine))
@@ -224,6 +225,22 @@ pub(crate) fn run(cluster: &mut Cluster, plan: &mut StdRng) -> ! {
     }
     cluster.compare_hashes();
     trace::finish(None)
+}
+
+/// Replaces a member, and injects a fault while its snapshot is on the way.
+fn interrupt_snapshot(cluster: &mut Cluster, plan: &mut StdRng) {
+    let (limit, begun) = (2 * config().recovery_limit(), trace::counted("snapshot begun"));
+    cluster.run_for(4 * config().link_unit());
+    faults::inject(cluster, Fault::Replace, plan);
+    cluster.run_until(limit, |world| world.admin.is_idle() || trace::counted("snapshot begun") > begun);
+    cluster.run_for(plan.random_range(Duration::ZERO..4 * config().tick));
+    let fault = pick(plan, &[Fault::Reset, Fault::Blackhole, Fault::Kill, Fault::PowerCutOfAll]);
+    faults::inject(cluster, fault, plan);
+    cluster.run_for(config().timing.election);
+    cluster.heal_except(&[]);
+    if !cluster.run_until(limit, |world| world.admin.is_idle()) {
+        fail("liveness", "the replacement did not finish after its snapshot was interrupted");
+    }
 }
 
 /// One member keeps its links for the log, but can open no other.

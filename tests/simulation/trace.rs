@@ -52,6 +52,10 @@ pub(crate) fn count(name: &str) {
     REPORT.with_borrow_mut(|report| *report.counts.entry(name.to_owned()).or_default() += 1);
 }
 
+pub(crate) fn counted(name: &str) -> u64 {
+    REPORT.with_borrow(|report| report.counts.get(name).copied().unwrap_or(0))
+}
+
 pub(crate) fn record_traffic(bytes: &[u8]) {
     REPORT.with_borrow_mut(|report| {
         report.traffic = crc32c::crc32c_append(report.traffic ^ now().subsec_millis(), bytes);
@@ -87,6 +91,7 @@ fn count_transfers(line: &str) {
     for (text, unless, name) in [
         (" reused_bytes=", " reused_bytes=0", "transfer reused stored blocks"),
         (" seed_bytes=", " seed_bytes=0", "transfer copied from a seed"),
+        ("receiving snapshot", "WARN", "snapshot begun"),
         ("cannot store the snapshot", "free bytes", "snapshot interrupted"),
         ("fetched the files of an import", "WARN", "files fetched for an adoption"),
         ("fetched a later state", "WARN", "later state fetched for an adoption"),
