@@ -21,6 +21,7 @@ use crate::error::Error;
 use crate::handle::{Handle, Parts};
 use crate::import_queue::STAGED_COPIES;
 use crate::node::tasks::Tasks;
+use crate::transfer::build::of_member;
 
 /// The files are offered this many times to a peer that a quorum needs.
 const SEND_ATTEMPTS: usize = 5;
@@ -182,7 +183,11 @@ impl Job {
         check
             .index_memory()
             .admit_replacement(store.index_bytes() + STAGED_COPIES * builder.partial_bytes())?;
-        builder.spill(check.engine.segments()).map_err(failed)
+        builder.spill(check.engine.segments()).map_err(|error| self.failed_here(&error))
+    }
+
+    fn failed_here(&self, error: &io::Error) -> Error {
+        failed(of_member(self.parts.transfers.dialer.identity.me, error))
     }
 
     /// Deletes the files of an unfinished builder. It blocks.
@@ -215,7 +220,10 @@ impl Job {
     fn pin(&self, request: &pb::AdoptRequest) -> Result<BuildId, Error> {
         let builder = self.builder.lock().take().ok_or_else(|| lost("it has ended"))?;
         let (engine, blocks) = (&self.parts.transfers.engine, builder.finish(request).map_err(rejected)?);
-        builder.spill(engine.segments()).and_then(|()| engine.pin_build(self.id, blocks)).map_err(failed)
+        builder
+            .spill(engine.segments())
+            .and_then(|()| engine.pin_build(self.id, blocks))
+            .map_err(|error| self.failed_here(&error))
     }
 
     /// Returns the members that have synced the files. Once they are a quorum, the others get as much time again.
@@ -244,7 +252,7 @@ impl Job {
                     Some((peer, Ok(()))) => _ = holders.insert(peer),
                     Some((peer, Err(cause))) => {
                         tracing::warn!(%peer, error = %cause, "cannot send the files of an import");
-                        error = io::Error::new(cause.kind(), format!("member {peer}: {cause}"));
+                        error = of_member(peer, &cause);
                     }
                     None if deadline.is_some() => return Ok(holders),
                     None => break,

@@ -9,7 +9,8 @@ use kvorum_core::transfer::check::Hazard;
 use kvorum_core::transfer::migration::{MigrationPhase, MigrationStatus};
 use kvorum_core::transfer::switch::SwitchMode;
 use kvorum_core::transfer::{FailureReason, TransferError};
-use kvorum_proto::kvorumpb::{Phase, SealKind, StandbyStatus};
+use kvorum_proto::kvorumpb::switch_request::Action;
+use kvorum_proto::kvorumpb::{Phase, Report, SealKind, StandbyStatus};
 use kvorum_snapshot::Checksum;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -198,6 +199,9 @@ impl Follower<'_> {
             {
                 continue;
             }
+            if intent == Intent::Reload {
+                self.record_gap(&standby, head).await;
+            }
             let now = Instant::now();
             if pacing.remaining(now).is_zero() {
                 let loaded = self.load_snapshot(&member, head.cluster_id, intent).await;
@@ -207,6 +211,16 @@ impl Follower<'_> {
             // Either cluster may change during the pause, so the plan is made again.
             self.pause(pacing.remaining(now)).await;
         }
+    }
+
+    /// Records how far the old copy is behind, so that a failover during the reload states the loss.
+    async fn record_gap(&self, standby: &StandbyStatus, head: Position) {
+        let Some(earlier) = standby.switch().and_then(|switch| switch.report) else { return };
+        let report =
+            Report { source_revision: head.revision, seconds_without_direct_writes: None, ..earlier };
+        let import = Import::resume(&self.migration.target, standby).of_follower(self.claimant.id, standby);
+        // The load reports a target that fails.
+        let _ = import.update(Action::Report(report)).await;
     }
 
     /// Returns whether another follower is still loading the snapshot.

@@ -287,8 +287,27 @@ fn a_standby_keeps_its_copy_if_a_new_snapshot_does_not_fit() {
         }
         migrate.spawn("follow --standby").assert_fails(ImportRefused, "has kept its old copy").await;
         primary.kill();
+        migrate.spawn("failover").assert_fails(ConfirmationRequired, "known to lack 6 revisions").await;
         assert!(step(&migrate, "failover --accept-loss-after=2").await.failed_over);
         assert_eq!(contents(target.client()).await.1, copied);
+    });
+}
+
+#[test]
+fn another_member_builds_the_copy_if_the_first_has_no_space() {
+    test(async |bench| {
+        let primary = Cluster::form(bench, Plan { members: 1, ..Plan::default() }).await.members.remove(0);
+        let mut target =
+            Cluster::prepare(bench, Plan { flags: vec!["--kvorum-standby".into()], ..Plan::default() });
+        target.members[0].flags.push("--quota-backend-bytes=500000".into());
+        target.start().await;
+        for member in &target.members {
+            member.history().await;
+        }
+        let revision = put(primary.client(), "large", vec![1; 900_000]).await;
+        let migrate = Migrate::new(bench, &primary.client_url, &target.members);
+        migrate.follow("").wait_for_revision(revision).await;
+        assert_eq!(contents(target.members[1].client()).await, contents(primary.client()).await);
     });
 }
 

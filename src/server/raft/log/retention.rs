@@ -87,7 +87,10 @@ impl Retention {
         let (wal, checkpoints) = (self.wal.clone(), self.checkpoints.clone());
         let unwritten = self.state.store().unwritten_bytes();
         let check = move || {
-            has_space(checkpoints.is_short(), wal.free_bytes().unwrap_or(0), wal.budget_bytes(), unwritten)
+            let (free, budget) = (wal.free_bytes().unwrap_or(0), wal.budget_bytes());
+            // The checkpoint must start before the WAL is full, or puts are refused until it ends.
+            let is_nearly_full = free < budget / 8 * 9 && wal.last_beyond(u64::MAX, budget / 8 * 5).is_some();
+            !is_nearly_full && has_space(checkpoints.is_short(), free, budget, unwritten)
         };
         self.host.spawn_blocking(check).await.unwrap_or(false)
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::types::LogIndex;
+use kvorum_core::types::{LogIndex, MemberId};
 use kvorum_state::engine::Received;
 use kvorum_state::standby::BuildId;
 
@@ -13,6 +13,11 @@ use crate::transport::message::Link;
 use crate::transport::part_link::PartLink;
 use crate::transport::peer::Peer;
 use crate::transport::repair_message::RepairRequest;
+
+/// Names the member in an error, because all members usually have the same paths.
+pub(crate) fn of_member(id: MemberId, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("member {id}: {error}"))
+}
 
 impl Transfers {
     pub(crate) fn connected_peers(&self) -> Vec<Arc<Peer>> {
@@ -65,9 +70,7 @@ impl Transfers {
                     .await
                 {
                     Ok(received) => return Ok(received),
-                    Err(cause) => {
-                        error = io::Error::new(cause.kind(), format!("member {}: {cause}", peer.id))
-                    }
+                    Err(cause) => error = of_member(peer.id, &cause),
                 }
             }
         }

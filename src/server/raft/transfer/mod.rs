@@ -131,7 +131,7 @@ pub(crate) async fn receive_with(
 
 fn log_report(TransferReport { reused_bytes, seed_bytes, received_bytes, seed_error }: &TransferReport) {
     if let Some(error) = seed_error {
-        tracing::warn!(error, "could not use all of the old data files; fetched the rest");
+        tracing::warn!(error, "could not use all files in --kvorum-seed-dir; fetched the rest");
     }
     tracing::info!(received_bytes, reused_bytes, seed_bytes, "received data files");
 }

@@ -81,6 +81,8 @@ pub(super) struct Pins {
     /// Held while a file changes. Locked before `held`.
     writing: Mutex<()>,
     held: Mutex<BTreeMap<u64, Pin>>,
+    /// The digest of the last offer that filled the disk, and how many bytes of it did so.
+    pub(super) overflow: Mutex<Option<(Bytes, u64)>>,
 }
 
 impl Pins {
@@ -103,6 +105,7 @@ impl Pins {
             segments: Arc::clone(segments),
             writing: Mutex::new(()),
             held,
+            overflow: Mutex::default(),
         })
     }
 

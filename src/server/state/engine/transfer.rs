@@ -76,6 +76,9 @@ impl Engine {
     /// Begins to receive a state or a build. The current state is not changed.
     pub fn accept_offer(&self, offer: Offer, seed: Option<&Seed>) -> io::Result<Receiver> {
         self.free_space()?;
+        // The sender would otherwise repeat the same data for as long as the disk is full.
+        let overflow = self.pins.overflow.lock().clone().filter(|(digest, _)| *digest == offer.digest);
+        overflow.into_iter().try_for_each(|(_, bytes)| self.segments.check_space(bytes))?;
         let (mut candidates, mut seed_error, origin) = (Candidates::default(), None, offer.origin);
         if let Some(pin) = self.pins.get(origin.build).filter(|_| origin.build != 0) {
             candidates.pinned = pin.blocks;
@@ -194,7 +197,10 @@ impl Receiver {
             return if self.unpinned_bytes > 0 { self.pin(Bytes::new()) } else { Ok(()) };
         }
         drop(self.inbox);
-        self.pins.map_or(Ok(()), |pins| pins.release(|id, pin| id == self.pin_id && pin.digest.is_empty()))
+        let Some(pins) = self.pins else { return Ok(()) };
+        *pins.overflow.lock() =
+            Some((Bytes::copy_from_slice(&self.offer.digest), self.report.received_bytes));
+        pins.release(|id, pin| id == self.pin_id && pin.digest.is_empty())
     }
 
     fn request_data(&mut self) -> io::Result<Progress> {
@@ -229,6 +235,9 @@ impl Receiver {
 
     fn finish(&mut self) -> io::Result<Progress> {
         let blocks = self.inbox.finish(&self.offer)?;
+        if let Some(pins) = &self.pins {
+            pins.overflow.lock().take();
+        }
         let Some(state) = self.state.take() else {
             return self.pin(self.offer.digest.clone()).map(|()| Progress::Complete(None));
         };

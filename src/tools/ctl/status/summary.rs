@@ -174,7 +174,9 @@ impl Summary {
             certificate_expiry: expiries.min().and_then(|seconds| Timestamp::from_second(seconds).ok()),
             feature_level: states().filter_map(|state| Some(state.feature_level?.0)).max(),
             supported_feature_level: states().map(|state| state.member_levels.supported.0).min(),
-            operation: states().find_map(import),
+            operation: states()
+                .max_by_key(|state| (is_running(state), state.position.applied))
+                .and_then(import),
             members,
             ..Summary::default()
         };

@@ -76,7 +76,7 @@ impl Import {
                     self.session = session;
                     return Ok(output);
                 }
-                Err(error) if attempts < ATTEMPTS && self.may_rebuild(&error, build).await? => {
+                Err(error) if self.may_rebuild(&error, build, attempts).await? => {
                     self.target.move_past(builder);
                     continue;
                 }
@@ -92,8 +92,19 @@ impl Import {
     }
 
     /// Returns whether another build may succeed, and would not displace another importer.
-    async fn may_rebuild(&mut self, error: &LoadError, build: u64) -> Result<bool, LoadError> {
-        if !matches!(error, LoadError::OutOfOrder(_) | LoadError::Unavailable(_) | LoadError::Fenced) {
+    async fn may_rebuild(
+        &mut self,
+        error: &LoadError,
+        build: u64,
+        attempts: usize,
+    ) -> Result<bool, LoadError> {
+        let attempts_max = match error {
+            LoadError::OutOfOrder(_) | LoadError::Unavailable(_) | LoadError::Fenced => ATTEMPTS,
+            // A quorum may have space although the builder has none.
+            LoadError::NoSpace(_) => self.target.endpoint_count() / 2 + 1,
+            _ => 0,
+        };
+        if attempts >= attempts_max {
             return Ok(false);
         }
         let status = self.state().await?;

@@ -163,7 +163,7 @@ impl Import {
         let options = LoadOptions { compact_revision, total_bytes: None, allow_reads };
         match import.load_all(options, read, |_, summary: &Summary| Ok(summary.revision)).await {
             Err(LoadError::NoSpace(cause)) if keeps_copy => Err(LoadError::NoSpace(format!(
-                "{cause}. The target has kept its old copy; if the two do not fit together, --restart discards the old one"
+                "{cause}. The target has kept its old copy, and needs space for both; follow again when it has that"
             ))),
             summary => Ok((import, summary?)),
         }

@@ -38,6 +38,10 @@ impl Target {
         self.current.load(Relaxed)
     }
 
+    pub(super) fn endpoint_count(&self) -> usize {
+        self.members.len()
+    }
+
     /// Sends the next calls to the member after that one.
     pub(super) fn move_past(&self, position: usize) {
         self.current.store(position + 1, Relaxed);

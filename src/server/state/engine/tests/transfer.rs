@@ -297,11 +297,17 @@ fn a_transfer_resumes_after_a_break_and_a_power_loss_and_from_another_sender() {
 }
 
 #[test]
-fn a_transfer_that_fills_the_disk_gives_the_space_back() {
-    let (leader, member) = (Node::with(1, 0..100), Node::empty());
+fn a_transfer_that_fills_the_disk_gives_the_space_back_and_waits_for_more() {
+    let (leader, mut member) = (Node::with(1, 0..100), Node::empty());
     member.fs.hold(leader.stored_bytes() / 2);
     assert!(exchange(leader.sender(), &member.engine, None, Ok).is_err_and(|error| is_disk_full(&error)));
     assert_eq!(files(&member.fs, ""), []);
+    assert!(
+        exchange(leader.sender(), &member.engine, None, breaking_after(0))
+            .is_err_and(|error| is_disk_full(&error))
+    );
+    member.fs.hold(2 * leader.stored_bytes());
+    member.catch_up(&leader, None);
 }
 
 #[test]
