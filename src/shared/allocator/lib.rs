@@ -8,9 +8,15 @@ use std::ffi::{c_int, c_long};
 // Links the library.
 use mimalloc as _;
 
-/// `mi_option_purge_delay`
-const PURGE_DELAY: c_int = 15;
-const DEFAULT_DELAY_MILLIS: c_long = 1000;
+/// The number of each option, its default and its eager value.
+const OPTIONS: [(c_int, c_long, c_long); 3] = [
+    // `mi_option_purge_delay`, in milliseconds
+    (15, 1000, 0),
+    // `mi_option_generic_collect`: the slow allocations after which a thread collects what other threads have freed
+    (34, 10_000, 1),
+    // `mi_option_page_full_retain`: the full pages of each size that a new thread keeps to itself
+    (36, 2, 0),
+];
 
 // SAFETY: the signatures are those of mimalloc.h. The functions take no pointers and may be called from any thread.
 #[expect(unsafe_code, reason = "the mimalloc crate does not expose its options")]
@@ -28,7 +34,9 @@ pub fn release_eagerly(is_eager: bool) {
     if is_eager {
         mi_collect(true);
     }
-    mi_option_set(PURGE_DELAY, if is_eager { 0 } else { DEFAULT_DELAY_MILLIS });
+    for (option, default, eager) in OPTIONS {
+        mi_option_set(option, if is_eager { eager } else { default });
+    }
 }
 
 #[cfg(test)]
@@ -36,9 +44,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_option_is_the_purge_delay() {
-        assert_eq!(mi_option_get(PURGE_DELAY), DEFAULT_DELAY_MILLIS);
+    fn the_numbers_select_options_with_the_known_defaults() {
+        let values = || OPTIONS.map(|(option, ..)| mi_option_get(option));
+        assert_eq!(values(), OPTIONS.map(|(_, default, _)| default));
         release_eagerly(true);
-        assert_eq!(mi_option_get(PURGE_DELAY), 0);
+        assert_eq!(values(), OPTIONS.map(|(.., eager)| eager));
     }
 }

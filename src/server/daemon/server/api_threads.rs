@@ -5,22 +5,26 @@
 
 use std::io;
 use std::num::NonZero;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
 /// Raft applies writes on one thread, which limits the use of more.
 const DEFAULT_THREADS_MAX: usize = 8;
+/// The allocator cannot reuse or return the memory of an idle thread, even after other threads have freed it.
+const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_millis(20);
 
 /// Builds the runtime for [`run`](super::run()). Zero `threads` selects a number that suits the available CPUs.
 pub fn api_runtime(threads: usize) -> io::Result<Runtime> {
     // This respects the cgroup's CPU quota and the affinity mask.
     let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
-    match if threads == 0 { default_threads(cpus) } else { threads } {
-        1 => Builder::new_current_thread().enable_all().build(),
-        threads => {
-            Builder::new_multi_thread().worker_threads(threads).thread_name("api").enable_all().build()
-        }
+    let threads = if threads == 0 { default_threads(cpus) } else { threads };
+    let mut builder = Builder::new_current_thread();
+    if threads > 1 {
+        builder = Builder::new_multi_thread();
+        builder.worker_threads(threads).thread_name("api");
     }
+    builder.thread_keep_alive(BLOCKING_THREAD_IDLE_MAX).enable_all().build()
 }
 
 /// Leaves half of the CPUs to Raft, the WAL and the storage engine.
