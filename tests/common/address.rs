@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The ports that every member of a test uses, as etcd's defaults are.
 pub(crate) const CLIENT_PORT: u16 = 2379;
@@ -17,10 +18,14 @@ pub(crate) struct Address {
 }
 
 impl Address {
+    /// Takes the addresses in turn. If a released one were reused at once, a client of its stopped member would reach
+    /// the member of another test.
     pub(crate) fn claim() -> Address {
         const COUNT: u32 = 10 * 256;
+        static NEXT: AtomicU32 = AtomicU32::new(0);
         let start = std::process::id().wrapping_mul(61) % COUNT;
-        for step in 0..COUNT {
+        for _ in 0..COUNT {
+            let step = NEXT.fetch_add(1, Ordering::Relaxed);
             let [.., high, low] = ((start + step) % COUNT).to_be_bytes();
             // 127.0.0.0 and 127.0.0.1 are not ours to take; 255 is nobody's.
             if (high == 0 && low < 2) || low == 255 {

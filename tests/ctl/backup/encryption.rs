@@ -251,8 +251,8 @@ fn a_hangup_interrupts_a_drill_unless_it_is_ignored() {
 #[test]
 fn a_request_to_encrypt_is_never_ignored() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let (mut store, key) =
-            (Store::directory(bench).at(&source(bench).await), generate(bench, "key").await);
+        let source = source(bench).await;
+        let (mut store, key) = (Store::directory(bench).at(&source), generate(bench, "key").await);
         store.ok("save --name=plain").await;
         store.fails(&format!("save --name=plain --adopt{}", encrypt_to(&[&key])), Reason::BackupExists).await;
         store.environment.push(("ETCDCTL_ENCRYPT_TO", key));
@@ -383,7 +383,8 @@ fn saves_warn_until_a_drill_has_decrypted_with_their_key() {
 #[test]
 fn a_bad_key_is_refused_before_anything_is_written() {
     our_story(Turn::Shared, LIMIT, async |bench| {
-        let store = Store::directory(bench).at(&source(bench).await);
+        let source = source(bench).await;
+        let store = Store::directory(bench).at(&source);
         let recipient = generate(bench, "key").await;
         for command in ["save", "archive --schedule=s"] {
             for (flags, expected) in [
