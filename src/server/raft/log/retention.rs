@@ -88,12 +88,18 @@ impl Retention {
         let unwritten = self.state.store().unwritten_bytes();
         let check = move || {
             let (free, budget) = (wal.free_bytes().unwrap_or(0), wal.budget_bytes());
-            // The checkpoint must start before the WAL is full, or puts are refused until it ends.
-            let is_nearly_full = free < budget / 8 * 9 && wal.last_beyond(u64::MAX, budget / 8 * 5).is_some();
-            !is_nearly_full && has_space(checkpoints.is_short(), free, budget, unwritten)
+            let is_large = wal.last_beyond(u64::MAX, budget / 8 * 5).is_some();
+            !is_nearly_full(is_large, free, budget)
+                && has_space(checkpoints.is_short(), free, budget, unwritten)
         };
         self.host.spawn_blocking(check).await.unwrap_or(false)
     }
+}
+
+/// Returns whether another eighth of the budget can make the WAL full. The checkpoint must start before that, or puts
+/// are refused until it ends.
+fn is_nearly_full(exceeds_five_eighths: bool, free_bytes: u64, wal_budget: u64) -> bool {
+    exceeds_five_eighths && free_bytes < wal_budget / 8 * 9
 }
 
 /// Returns whether the WAL may grow while a checkpoint waits. The free share of the volume does not decide alone: a
@@ -105,6 +111,12 @@ fn has_space(is_mostly_full: bool, free_bytes: u64, wal_budget: u64, unwritten_b
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_checkpoint_stops_waiting_an_eighth_before_the_wal_is_full() {
+        assert_eq!([71, 72].map(|free| is_nearly_full(true, free, 64)), [true, false]);
+        assert!(!is_nearly_full(false, 71, 64));
+    }
 
     #[test]
     fn a_transfer_keeps_its_entries_on_a_mostly_full_volume_until_space_runs_out() {
