@@ -41,6 +41,9 @@ test_names() {
   check_names 2
   await "name 2 is gone" is_unresolved 2
   refuses "with the empty cluster other-kv" release app "$values" --set etcd.fullnameOverride=other
+  # The chart of 0.3 did not write this annotation.
+  k annotate kvc/app-etcd-kv kvorum.dev/chart-
+  refuses "with the empty cluster other-kv" release app "$values" --set etcd.fullnameOverride=other
 
   k delete service app-etcd-headless
   check_names 2

@@ -156,7 +156,9 @@ this upgrade would delete the old etcd's {{ $old.kind }} {{ $old.metadata.name }
 {{- if and (not (index . 1)) (not $root.Values.migration.ignoreSource) ($root.Capabilities.APIVersions.Has "kvorum.dev/v1alpha1") -}}
   {{- range (lookup "kvorum.dev/v1alpha1" "KvorumCluster" $root.Release.Namespace "").items -}}
     {{- $annotations := .metadata.annotations | default dict -}}
-    {{- if and (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (eq (get $annotations "kvorum.dev/chart") $root.Path) }}
+    {{- /* The chart of 0.3 did not record its path, so any of its clusters may be this one. */ -}}
+    {{- $isUnmarked := and (not (hasKey $annotations "kvorum.dev/chart")) (eq (get (.metadata.labels | default dict) "app.kubernetes.io/name") "kvorum-etcd") -}}
+    {{- if and (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) (or $isUnmarked (eq (get $annotations "kvorum.dev/chart") $root.Path)) }}
 this upgrade would replace the cluster {{ .metadata.name }} with the empty cluster {{ $cluster }}: restore nameOverride and fullnameOverride, or set migration.ignoreSource
     {{- end -}}
   {{- end -}}
