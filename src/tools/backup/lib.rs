@@ -33,6 +33,8 @@ pub use drill::{DrillOptions, Drilled, Freshness, drill};
 #[doc(hidden)]
 pub use encryption::{Identities, Keys};
 pub use inspect::{ListedBackup, ListedHistory, ListedWindow, Listing, Verification, fetch, list, verify};
+#[doc(hidden)]
+pub use member::parse_process_start;
 pub use restore::plan::Target;
 pub use restore::{Bump, RestoreOptions, RestoreSource, Selection, restore};
 #[doc(hidden)]

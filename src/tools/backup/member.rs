@@ -1,15 +1,22 @@
 //! Chooses the member to back up, and reads its identity.
 
+use std::time::Duration;
+
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use jiff::{SignedDuration, Timestamp};
 use kvorum_client::{Agreement, Client, Code, Error, MemberState};
 use kvorum_core::transfer::{FailureReason as Reason, TransferError};
 use kvorum_proto::kvorumpb;
+use tokio::time::timeout;
 
 use crate::Result;
 use crate::feed::{self, Position};
 use crate::history::identify::{Origin, Source};
 use crate::layout::Timeline;
+
+const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A member that has applied every acknowledged write.
 pub(crate) struct Member {
@@ -76,6 +83,23 @@ impl Member {
             self.has_diverged.then(|| "the members held different data".to_owned())
         })
     }
+}
+
+/// Returns when the longest-running endpoint started, if any serves its metrics.
+pub(crate) async fn read_oldest_start(client: &Client) -> Option<Timestamp> {
+    let read = |member: Client| async move {
+        let response =
+            timeout(METRICS_TIMEOUT, member.patient(false).http_get("/metrics")).await.ok()?.ok()?;
+        parse_process_start(&String::from_utf8_lossy(&response.body))
+    };
+    join_all(client.each().map(read)).await.into_iter().flatten().min()
+}
+
+/// Returns the start time on a `/metrics` page, which can be up to 2 s early.
+pub fn parse_process_start(metrics: &str) -> Option<Timestamp> {
+    let value = metrics.lines().find_map(|line| line.strip_prefix("process_start_time_seconds "))?;
+    let seconds = value.trim().parse().ok().filter(|seconds| *seconds > 0.0)?;
+    Timestamp::from_duration(SignedDuration::try_from_secs_f64(seconds).ok()?).ok()
 }
 
 /// Returns `None` for etcd.

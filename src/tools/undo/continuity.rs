@@ -23,10 +23,7 @@ pub(crate) const UPLOAD_INTERVAL_MAX: SignedDuration = SignedDuration::from_secs
 
 /// Returns a time by which the member with this `/metrics` page had started.
 pub(crate) fn parse_start_time(metrics: &str) -> Option<Timestamp> {
-    let value = metrics.lines().find_map(|line| line.strip_prefix("process_start_time_seconds "))?;
-    let seconds = value.trim().parse().ok().filter(|seconds| *seconds > 0.0)?;
-    let reported = Timestamp::from_duration(SignedDuration::try_from_secs_f64(seconds).ok()?).ok()?;
-    reported.checked_add(START_TIME_ERROR).ok()
+    kvorum_backup::parse_process_start(metrics)?.checked_add(START_TIME_ERROR).ok()
 }
 
 /// Returns when an ancestor stored the revision at which the cluster branched off.

@@ -9,11 +9,13 @@ use kvorum_core::transfer::{FailureReason as Reason, Gap};
 use rustix::process::Signal;
 
 use super::fixture::{
-    Store, all_keys, compact, delete, keys, prepare, put, recreate, source, standby, start,
+    Store, all_keys, compact, delete, execute, keys, prepare, put, recreate, source, standby, start,
 };
 use super::{BUMP, LIMIT};
 use crate::common::bench::{Turn, our_story};
 use crate::common::cluster::{Cluster, Plan};
+use crate::common::member::PATIENCE;
+use crate::common::wait::{holds, until};
 
 #[test]
 fn two_archivers_give_one_recoverable_history() {
@@ -210,6 +212,48 @@ fn an_idle_archiver_does_not_join_two_clusters_with_one_id() {
             store.fails("verify", Reason::AmbiguousHistory).await;
             let (target, _) = store.restore(&format!("restore --history={}", status.history)).await;
             assert_eq!(keys(&target, 0).await, keys(&source, 0).await);
+        });
+    }
+}
+
+/// The last archived revision is the same after the rollback, and the one that differs is compacted.
+#[test]
+fn a_rollback_that_repeats_the_last_revision_gets_a_new_base() {
+    for server in [crate::common::tools::server(), crate::common::tools::etcd()] {
+        our_story(Turn::Shared, LIMIT, async |bench| {
+            let mut source = start(prepare(bench, &server)).await;
+            let store = Store::directory(bench).at(&source);
+            source.stop().await;
+            execute(bench, "cp", &format!("-a {} copy", source.data_dir.display())).await;
+            source = start(source).await;
+            let archiver = store.archive("100ms");
+            archiver.reach(1).await;
+            put(&source, "lost", 8).await;
+            put(&source, "repeated", 0).await;
+            archiver.reach(put(&source, "repeated", 0).await).await;
+            archiver.stop().await;
+
+            source.kill();
+            fs::remove_dir_all(&source.data_dir).unwrap();
+            fs::rename(bench.folder().join("copy"), &source.data_dir).unwrap();
+            // A member's start time can be this much too early.
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            source = start(source).await;
+            put(&source, "other", 8).await;
+            compact(&source, put(&source, "repeated", 0).await).await;
+            let revision = put(&source, "repeated", 0).await;
+
+            let archiver = store.archive("100ms");
+            let base = until("a new base", PATIENCE, async || {
+                let listing = store.ok("list").await;
+                let base = &listing["backups"][1];
+                holds(base["revision"] == revision, &listing).map(|()| base.clone())
+            })
+            .await;
+            archiver.wait("the base's history", |status| base["history"] == status.history).await;
+            archiver.reach(put(&source, "later", 8).await).await;
+            let line = format!("restore --history={}", base["history"].as_str().unwrap());
+            assert_eq!(keys(&store.restore(&line).await.0, 0).await, keys(&source, 0).await);
         });
     }
 }
