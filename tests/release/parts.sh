@@ -16,6 +16,9 @@ parts=(
 )
 last_release=0.3
 
+# The C dependencies are rebuilt whenever this changes, so the drivers could not share their build with `make test`.
+export -n SOURCE_DATE_EPOCH
+
 # prepare PART...: unpacks the files, and builds the tools and drivers so that no part's time includes a build.
 prepare() {
   [[ $(id -u) == 0 ]] || fail "the release check needs root, for Kubernetes and the packages"
