@@ -61,6 +61,8 @@ fn locks_and_elections_are_shared_with_etcdctl_across_a_restart() {
         impatient.interrupt().expect_exit(1, "Error: context canceled").await;
         let mut third = etcdctl.spawn("lock q --ttl=60", at);
         wait_for_keys(3).await;
+        // etcdctl exits if the restart loses the response to its transaction. It watches once it has that response.
+        cluster.wait_for_watchers(3).await;
 
         cluster.restart().await;
         first.interrupt().expect_exit(0, "").await;

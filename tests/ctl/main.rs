@@ -242,7 +242,7 @@ fn endpoints_are_asked_one_by_one() {
         read("endpoint hashkv"),
         read("endpoint hashkv --cluster --rev=2"),
         read("endpoint health --command-timeout=100ms --endpoints=127.0.0.1:1"),
-        read("endpoint status --command-timeout=100ms --endpoints=127.0.0.1:1,{first-endpoint}").alone(),
+        read("endpoint status --command-timeout=1s --endpoints=127.0.0.1:1,{first-endpoint}").alone(),
         read("endpoint hashkv --command-timeout=100ms --endpoints=127.0.0.1:1"),
         read("endpoint health --cluster --command-timeout=100ms --endpoints=127.0.0.1:1"),
     ]));

@@ -71,6 +71,18 @@ impl Asked {
         self.0.start().await;
     }
 
+    /// Waits until the first member has exactly this many watchers.
+    pub(super) async fn wait_for_watchers(&self, count: usize) {
+        until("the watchers", PATIENCE, async || {
+            let page =
+                self.0.members[0].client().http_get("/metrics").await.map_err(|error| error.to_string())?;
+            let page = String::from_utf8_lossy(&page.body);
+            let found = page.lines().find_map(|line| line.strip_prefix("etcd_debugging_mvcc_watcher_total "));
+            holds(found.and_then(|value| value.parse().ok()) == Some(count), found)
+        })
+        .await;
+    }
+
     pub(super) fn first_peer_url(&self) -> &str {
         &self.0.members[0].peer_url
     }
