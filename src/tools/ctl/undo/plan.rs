@@ -44,7 +44,10 @@ impl<'a> View<'a> {
         let (Plan { id, desired, until_revision, skipped, .. }, mut out) = (self.plan, Output::default());
         let listed = if is_confirmed { &[] } else { self.listed() };
         for write in listed {
-            let size = write.desired.as_ref().map(|version| format!(" ({} bytes)", version.size));
+            let size = write.desired.as_ref().map(|version| match version.size {
+                1 => " (1 byte)".to_owned(),
+                size => format!(" ({size} bytes)"),
+            });
             out.line(format!(
                 "{:<6}  {}{}",
                 action(write),
@@ -86,9 +89,13 @@ impl<'a> View<'a> {
 
     /// Returns what the user must know before the first write.
     pub(super) fn caution(&self) -> String {
-        let cluster = if self.is_other_cluster() { " against the other cluster" } else { "" };
+        let cluster = if self.is_other_cluster() {
+            "against the other cluster"
+        } else {
+            "with the same connection flags"
+        };
         format!(
-            "The undo is not atomic: clients see its transactions one by one. To reverse it, run this{cluster}:\n  {}\n",
+            "The undo is not atomic: clients see its transactions one by one. To reverse it, run this {cluster}:\n  {}\n",
             self.reverse_command()
         )
     }

@@ -122,17 +122,17 @@ fn ask(context: &Context, view: &View<'_>, plan: &Plan) -> Result<bool, Failure>
     } else if !plan.writes.is_empty() {
         print(view.caution())?;
     }
+    if plan.writes.is_empty() {
+        return Ok(false);
+    }
     if context.flags.bool("dry-run") {
-        if !context.is_json && !plan.writes.is_empty() {
+        if !context.is_json {
             print(format!("To apply the plan, {advice} in place of --dry-run.\n"))?;
         }
         return Ok(false);
     }
     if context.is_json || !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
         return Err(Failure::failed(format!("nothing was written; to apply the plan, {advice}")));
-    }
-    if plan.writes.is_empty() {
-        return Ok(false);
     }
     print(format!("Write {}? [y/N] ", output::keys(plan.writes.len())))?;
     match terminal::read_line()?.trim().to_ascii_lowercase().as_str() {

@@ -91,6 +91,8 @@ fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
 
         let (line, before) = (format!("undo a/ --to-revision={good}"), contents(&member).await);
         ctl.fails(&line, "nothing was written").await;
+        let empty = ctl.run(&format!("undo a/ --to-revision={planned}")).await;
+        assert!(empty.status.success(), "an empty plan needs no confirmation: {empty:?}");
         let deleted = ctl.json(&format!("{line} --only-deleted --dry-run")).await;
         assert_eq!(columns(&deleted["writes"], &["action", "key"]), "create:a/gone create:a/twice");
         let range = ctl.json(&format!("{line} --until-revision={} --dry-run", good + 2)).await;
@@ -108,7 +110,7 @@ fn an_undo_needs_a_confirmation_and_leaves_leases_and_later_changes_alone() {
         assert_eq!(output.status.code(), Some(1));
         assert_contains(
             &String::from_utf8_lossy(&output.stderr),
-            &["not atomic", &format!("--to-revision {planned}")],
+            &["not atomic", "same connection flags", &format!("--to-revision {planned}")],
         );
         assert_eq!(columns(&result["result"]["conflicts"], &["key"]), "a/busy a/twice");
         assert_eq!(columns(&result["skipped"], &["key", "reason"]), "a/lock:hasLease a/old-lock:hadLease");
