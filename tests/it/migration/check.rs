@@ -135,7 +135,10 @@ fn the_guided_command_waits_for_clients_asks_and_continues() {
         }
 
         let (_follower, revision) = (migrate.follow(""), put(target.client(), "mirrored", "").await);
-        step(&migrate, "return --timeout=30s").await;
+        let returning = migrate.spawn("return --timeout=30s");
+        returning.wait_for_line("next-step: the source is the primary; move the clients back").await;
+        returning.succeed().await;
+        assert_eq!(step(&migrate, "forward --stop").await.mode, SwitchMode::Idle);
         assert_eq!(contents(etcd.client()).await.0, revision);
     });
 }

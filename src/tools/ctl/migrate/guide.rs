@@ -11,7 +11,7 @@ use super::connect::read_migration;
 use super::switch::{FENCE_NOTICE, read_options};
 use super::{command_line, perform, print_status};
 use crate::cli::Flags;
-use crate::fail::Failure;
+use crate::fail::{Exit, Failure};
 use crate::screen::printable;
 use crate::{Session, print, say, terminal};
 
@@ -56,7 +56,9 @@ pub(crate) async fn switch(mut session: Session) -> Result<(), Failure> {
     let (migration, flags) = (read_migration(&mut session), &session.flags);
     let console = Terminal { flags, shown: Mutex::default() };
     let status: MigrationStatus =
-        perform(&session, async { migration?.guide(read_options(flags)?, &console).await }).await?;
+        perform(&session, async { migration?.guide(read_options(flags)?, &console).await })
+            .await
+            .map_err(advise_resuming)?;
     if flags.text("write-out") == "json" {
         return print_status(&session, status);
     }
@@ -66,6 +68,14 @@ pub(crate) async fn switch(mut session: Session) -> Result<(), Failure> {
          revision {}. Keep `{follow}` running, so that the source stays current.\n",
         status.source_revision.unwrap_or_default()
     ))
+}
+
+fn advise_resuming(failure: Failure) -> Failure {
+    if !matches!(failure.exit, Exit::Interrupted) {
+        return failure;
+    }
+    let advice = "the completed steps stay in force; repeat this command to continue";
+    Failure::new(failure.exit, format!("{}; {advice}", failure.message()))
 }
 
 struct Terminal<'a> {

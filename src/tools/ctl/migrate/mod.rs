@@ -138,10 +138,14 @@ fn print_status(session: &Session, mut status: MigrationStatus) -> Result<(), Fa
     if status.phase != MigrationPhase::Unknown {
         status.next_step = next_step(&session.flags, &status);
     }
+    write_status(session, &status)
+}
+
+fn write_status(session: &Session, status: &MigrationStatus) -> Result<(), Failure> {
     if session.flags.text("write-out") == "json" {
-        return print(serde_json::to_string(&status).map_err(Failure::failed)? + "\n");
+        return print(serde_json::to_string(status).map_err(Failure::failed)? + "\n");
     }
-    print(fields(&status).iter().map(|(name, value)| format!("{name}: {value}\n")).collect::<String>())
+    print(fields(status).iter().map(|(name, value)| format!("{name}: {value}\n")).collect::<String>())
 }
 
 fn fields(status: &MigrationStatus) -> Vec<(&'static str, String)> {

@@ -8,7 +8,7 @@ use kvorum_core::transfer::{FailureReason, TransferError};
 use kvorum_migrate::{self as migrate, FailoverOptions, ReturnOptions, SwitchOptions};
 
 use super::connect::{read_accepted, read_clients, read_migration, read_source};
-use super::{perform, print_status, run_step};
+use super::{command_line, perform, print_status, run_step, write_status};
 use crate::cli::Flags;
 use crate::fail::Failure;
 use crate::{Session, print};
@@ -54,7 +54,14 @@ pub(crate) async fn back(mut session: Session) -> Result<(), Failure> {
         };
         migration?.return_to_source(options).await
     };
-    run_step(&session, work).await
+    let mut status = perform(&session, work).await?;
+    // The target's state is the same as before a switch, so only this command knows the direction.
+    status.next_step = Some(format!(
+        "the source is the primary; move the clients back to it and run `{}`, or switch again with `{}`",
+        command_line(flags, "forward", "--stop"),
+        command_line(flags, "switch", "")
+    ));
+    write_status(&session, &status)
 }
 
 pub(crate) async fn emergency_return(mut session: Session) -> Result<(), Failure> {
