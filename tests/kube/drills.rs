@@ -69,6 +69,12 @@ pub(crate) fn damaged_segment(bench: &'static Bench) -> Result<()> {
     schedule.wait_until("the archiver has begun a new window", |schedule| {
         schedule["status"]["recoverableWindow"]["firstRevision"] == revision
     })?;
+    drill(&db, &schedule, "hole", "BackupCorrupt")?;
+    let listing = block_on(store.list(db.name))?;
+    let backups = listing["backups"].as_array().context("the listing has no backups")?;
+    for backup in backups.iter().filter(|backup| backup["revision"] != revision) {
+        block_on(store.run(db.name, &["delete", "--force", &text(&backup["name"])]))?;
+    }
     drill(&db, &schedule, "repaired", "DrillPassed")?;
 
     schedule.delete()?;

@@ -104,8 +104,14 @@ impl ObjectStore {
 
     /// Returns the output of `kvorumctl backup list`.
     pub(crate) async fn list(&self, prefix: &str) -> Result<Value> {
+        self.run(prefix, &["list"]).await
+    }
+
+    /// Returns the output of a subcommand of `kvorumctl backup`.
+    pub(crate) async fn run(&self, prefix: &str, arguments: &[&str]) -> Result<Value> {
         let output = tokio::process::Command::new(program("kvorumctl"))
-            .args(["backup", "list", "--write-out=json"])
+            .args(["backup", "--write-out=json"])
+            .args(arguments)
             .args([format!("--store=s3://{BUCKET}/{prefix}"), format!("--store-endpoint={}", endpoint())])
             .env_clear()
             .envs([("AWS_ACCESS_KEY_ID", ACCESS_KEY), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY)])
