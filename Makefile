@@ -355,11 +355,14 @@ test-kube-external: ## run the scenarios that need no node access on the cluster
 	KVORUM_KUBE_EXTERNAL="$$TEST_KUBECONFIG" KVORUM_KUBE_REGISTRY="$${REGISTRY:-}" \
 	  cargo test $(BUILD) --test kube -- $(SCENARIOS)
 
-figures: ## benchmark the operator on Kubernetes and update docs/benchmarks.md (needs root)
-	$(prepare-kube)
-	KVORUM_FIGURES=docs/benchmarks.md KVORUM_IMAGES=$(TEST_IMAGES) cargo test $(BUILD) --test kube -- figures
+# Only the programs need the release profile, so the drivers of `figures` and `fleet` share their build with `make test`.
+figures: build ## benchmark the operator on Kubernetes and update docs/benchmarks.md (needs root)
+	tests/kube/up.sh --check
+	tests/tools/install.sh all
+	KVORUM_BINARIES=$(BIN) manifests/images/build.sh $(TEST_IMAGES)
+	KVORUM_FIGURES=docs/benchmarks.md KVORUM_IMAGES=$(TEST_IMAGES) KVORUM_TEST_PROGRAMS=$(BIN) \
+	  cargo test --test kube -- figures
 
-# Only the programs need the release profile, so the driver shares its build with `make test`.
 fleet: build ## benchmark one operator with up to 1,000 clusters and update docs/benchmarks.md; SIZES="1 100"
 	tests/tools/install.sh fleet
 	KVORUM_FLEET_SIZES="$(or $(SIZES),1 1000)" KVORUM_FIGURES=docs/benchmarks.md \
