@@ -19,6 +19,8 @@ pub(super) struct Sample {
     /// The bounds of the time of the last grant or renewal.
     earliest: i64,
     latest: i64,
+    /// An expired lease reports no time left until it is revoked, so `earliest` can be too late and proves no renewal.
+    may_have_expired: bool,
     /// A new leader restarts every TTL.
     term: u64,
 }
@@ -27,7 +29,13 @@ impl Sample {
     /// The TTLs are whole seconds, rounded down.
     pub(super) fn new(granted_ttl: i64, remaining_ttl: i64, term: u64, sent: i64, received: i64) -> Sample {
         let age = (granted_ttl - remaining_ttl) * 1000;
-        Sample { ttl: granted_ttl * 1000, earliest: sent - age, latest: received - age + 1000, term }
+        Sample {
+            ttl: granted_ttl * 1000,
+            earliest: sent - age,
+            latest: received - age + 1000,
+            may_have_expired: remaining_ttl <= 0,
+            term,
+        }
     }
 
     /// Returns the sample to compare later ones with.
@@ -80,9 +88,10 @@ pub(super) fn judge(
 ) -> Holder {
     let forwarded = forwarded.filter(|forwarded| forwarded.at + SLACK >= last.earliest);
     let idle_at = last.latest + last.ttl / 2 + 1000;
+    let was_renewed = first.term == last.term && !last.may_have_expired && last.earliest > first.latest;
     match forwarded {
         Some(forwarded) if forwarded.is_renewed || trusts_grants => Holder::Moved,
-        None if first.term == last.term && last.earliest > first.latest => Holder::Direct,
+        None if was_renewed => Holder::Direct,
         // Its holder may only be stalled.
         _ if last.ttl <= WAIT => Holder::Pending,
         _ if now >= idle_at => Holder::Idle,
@@ -113,6 +122,20 @@ mod tests {
             [true, false].map(|trusts| judge(first, first, forwarded(-1500, false), trusts, 0)),
             [Moved, Pending]
         );
+    }
+
+    #[test]
+    fn an_expired_lease_is_not_taken_for_renewed() {
+        // The lease was granted at time 0, and is revoked late. etcd rounds toward zero, and Kvorum stops at zero.
+        for lowest in [i64::MIN, 0] {
+            let sample = |time: i64| at(time, 8, lowest.max((8000 - time) / 1000));
+            for first in (0..11_000).step_by(50) {
+                for last in (first..11_000).step_by(50) {
+                    let holder = judge(sample(first), sample(last), None, true, last);
+                    assert_eq!(holder, Pending, "sampled at {first} and {last} ms");
+                }
+            }
+        }
     }
 
     #[test]
