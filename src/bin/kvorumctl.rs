@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ExitCode::from(kvorum::ctl::run(std::env::args_os()))
+    ExitCode::from(kvorum_ctl::run(std::env::args_os()))
 }

@@ -16,8 +16,11 @@ mod importer;
 mod space_keeper;
 pub mod reconcile;
 pub mod controller;
+mod program;
 
 #[doc(hidden)]
 pub use kvorum_planner::*;
 pub use platform::{Platform, PlatformError};
+#[doc(hidden)]
+pub use program::main;
 pub use reconcile::{Pass, Reconciler};

@@ -2,3 +2,7 @@
 
 pub mod rpc;
 pub mod server;
+mod program;
+
+#[doc(hidden)]
+pub use program::main;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Client;
 use super::error::Error;
-use super::exchange::{Call, Repeat, within};
+use super::exchange::{Repeat, within};
 
 /// Whether a read is confirmed by the leader or answered by the member that is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +42,7 @@ impl Client {
     pub async fn membership(&self, consistency: Consistency) -> Result<Membership, Error> {
         let request = &pb::MemberListRequest { linearizable: consistency == Consistency::Linearizable };
         let path = "/etcdserverpb.Cluster/MemberList";
-        let (list, metadata) =
-            self.exchange(Call { path, request, repeat: Repeat::Safe, seen: None }).await?;
+        let (list, metadata) = self.exchange(path, request, Repeat::Safe, None).await?;
         let seen =
             metadata.get(MEMBERSHIP_HEADER).and_then(|index| index.to_str().ok()?.parse().ok()).map(LogIndex);
         Ok(Membership { list, seen })
@@ -181,7 +180,7 @@ impl Client {
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        self.exchange(Call { path, request, repeat, seen }).await.map(|(answer, _)| answer)
+        self.exchange(path, request, repeat, seen).await.map(|(answer, _)| answer)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
-use tonic_prost::ProstCodec;
 
 use super::Client;
 use super::endpoint::Endpoint;
+use super::erased::{AnyRequest, AnyResponse, ErasedCodec};
 use super::error::{Code, Error};
 use super::state::ServerState;
 
@@ -41,44 +42,76 @@ pub(super) enum Repeat {
     Never,
 }
 
-/// One call before it is sent.
-pub(super) struct Call<'a, Q> {
-    pub path: &'static str,
-    pub request: &'a Q,
-    pub repeat: Repeat,
+/// A unary call before it is sent.
+pub(super) struct Call {
+    path: &'static str,
+    request: AnyRequest,
+    codec: ErasedCodec,
+    repeat: Repeat,
     /// The membership that the caller has seen.
-    pub seen: Option<LogIndex>,
+    seen: Option<LogIndex>,
 }
 
-impl Client {
-    /// Sends a request as the client's user, if it has one, until it is answered.
-    pub(super) async fn exchange<Q, A>(&self, call: Call<'_, Q>) -> Result<(A, MetadataMap), Error>
-    where
-        Q: Message + Clone + 'static,
-        A: Message + Default + 'static,
-    {
-        self.check_size(call.request)?;
-        let deadline = Instant::now().checked_add(self.timeouts.call);
-        self.sign_in_once(deadline).await?;
-        match self.ask(&call, deadline).await {
-            Err(error) if self.may_sign_in_again(&error) => {
-                self.sign_in(deadline).await?;
-                self.ask(&call, deadline).await
-            }
-            answer => answer,
-        }
+impl Call {
+    /// Returns a call whose response has the type `A`.
+    pub(super) fn new<A: Message + Default + 'static>(
+        path: &'static str,
+        request: impl Message + 'static,
+        repeat: Repeat,
+    ) -> Self {
+        Self { path, request: Arc::new(request), codec: ErasedCodec::of::<A>(), repeat, seen: None }
     }
+}
 
-    /// Sends a request until it is answered, as often as it may be repeated and the deadline allows.
-    pub(super) async fn ask<Q, A>(
+type CallResult = Result<(AnyResponse, MetadataMap), Error>;
+
+impl Client {
+    /// Sends a request as the client's user, if it has one, until it gets a response.
+    pub(super) async fn exchange<Q, A>(
         &self,
-        call: &Call<'_, Q>,
-        deadline: Option<Instant>,
+        path: &'static str,
+        request: &Q,
+        repeat: Repeat,
+        seen: Option<LogIndex>,
     ) -> Result<(A, MetadataMap), Error>
     where
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
+        self.check_size(request)?;
+        let call = Call { seen, ..Call::new::<A>(path, request.clone(), repeat) };
+        let (response, metadata) = self.send_as_user(call).await?;
+        Ok((response.into_message(), metadata))
+    }
+
+    /// The future is boxed, because an `async fn` would be compiled again in each crate that makes a call.
+    #[inline(never)]
+    fn send_as_user(&self, call: Call) -> BoxFuture<'_, CallResult> {
+        Box::pin(async move {
+            let deadline = Instant::now().checked_add(self.timeouts.call);
+            self.sign_in_once(deadline).await?;
+            match self.ask(&call, deadline).await {
+                Err(error) if self.may_sign_in_again(&error) => {
+                    self.sign_in(deadline).await?;
+                    self.ask(&call, deadline).await
+                }
+                result => result,
+            }
+        })
+    }
+
+    /// Like [`Self::ask`], for futures that other crates compile.
+    #[inline(never)]
+    pub(super) fn ask_boxed<'a>(
+        &'a self,
+        call: &'a Call,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, CallResult> {
+        Box::pin(self.ask(call, deadline))
+    }
+
+    /// Sends a request until it gets a response, as often as it may be repeated and the deadline allows.
+    async fn ask(&self, call: &Call, deadline: Option<Instant>) -> CallResult {
         let (round, started) = (self.endpoints.len(), Instant::now());
         let mut attempts = 0;
         let mut last = None;
@@ -174,17 +207,13 @@ impl Client {
         }
     }
 
-    async fn attempt<Q, A>(
+    async fn attempt(
         &self,
         endpoint: &Endpoint,
-        call: &Call<'_, Q>,
+        call: &Call,
         deadline: Option<Instant>,
         is_sent: &AtomicBool,
-    ) -> Result<(A, MetadataMap), Error>
-    where
-        Q: Message + Clone + 'static,
-        A: Message + Default + 'static,
-    {
+    ) -> CallResult {
         let mut grpc = self.open(endpoint).await?;
         is_sent.store(true, Ordering::Relaxed);
         let mut request = tonic::Request::new(call.request.clone());
@@ -199,7 +228,7 @@ impl Client {
         }
         self.add_token(request.metadata_mut());
         let path = PathAndQuery::from_static(call.path);
-        match grpc.unary(request, path, ProstCodec::<Q, A>::new()).await {
+        match grpc.unary(request, path, call.codec).await {
             Ok(answer) => {
                 endpoint.note_answered();
                 let (metadata, message, _) = answer.into_parts();
@@ -239,24 +268,28 @@ impl Client {
 }
 
 /// Checks that the endpoint serves gRPC. Any response counts, including an error status.
-async fn greet(client: &Client, endpoint: &Endpoint) -> Result<(), Error> {
-    let mut grpc = Grpc::new(endpoint.channel());
-    grpc.ready().await.map_err(|error| unreachable(endpoint, &error))?;
-    let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
-    match grpc.unary(tonic::Request::new(()), path, ProstCodec::<(), ()>::new()).await {
-        // The connection broke: what was to be sent is not.
-        Err(status) if status.source().is_some() => Err(match client.diagnose(endpoint, &status).await {
-            Error::Answered { text, .. } => {
-                endpoint.note_failed();
-                Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: text }
+#[inline(never)]
+fn greet<'a>(client: &'a Client, endpoint: &'a Endpoint) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let mut grpc = Grpc::new(endpoint.channel());
+        grpc.ready().await.map_err(|error| unreachable(endpoint, &error))?;
+        let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
+        match grpc.unary(tonic::Request::new(Arc::new(()) as AnyRequest), path, ErasedCodec::of::<()>()).await
+        {
+            // The connection broke: what was to be sent is not.
+            Err(status) if status.source().is_some() => Err(match client.diagnose(endpoint, &status).await {
+                Error::Answered { text, .. } => {
+                    endpoint.note_failed();
+                    Error::Unreachable { endpoint: endpoint.text().to_owned(), reason: text }
+                }
+                error => error,
+            }),
+            _ => {
+                endpoint.note_answered();
+                Ok(())
             }
-            error => error,
-        }),
-        _ => {
-            endpoint.note_answered();
-            Ok(())
         }
-    }
+    })
 }
 
 pub(super) async fn within<T>(deadline: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {

@@ -7,6 +7,7 @@ mod calls;
 mod credential;
 mod dial;
 mod endpoint;
+mod erased;
 mod error;
 mod exchange;
 mod http;

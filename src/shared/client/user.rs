@@ -99,12 +99,12 @@ impl Client {
     pub(super) async fn sign_in(&self, deadline: Option<Instant>) -> Result<(), Error> {
         let Some(sign_in) = &self.sign_in else { return Ok(()) };
         let Some(User { name, password }) = sign_in.user.clone() else { return Ok(()) };
-        let request = &pb::AuthenticateRequest { name, password };
+        let request = pb::AuthenticateRequest { name, password };
         let call =
-            Call { path: "/etcdserverpb.Auth/Authenticate", request, repeat: Repeat::Safe, seen: None };
-        let answer: Result<(pb::AuthenticateResponse, _), _> = self.ask(&call, deadline).await;
-        let entry = match answer {
-            Ok((answer, _)) => Entry::token(&answer.token).ok_or_else(|| Error::Answered {
+            Call::new::<pb::AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", request, Repeat::Safe);
+        let result = self.ask_boxed(&call, deadline).await;
+        let entry = match result.map(|(response, _)| response.into_message::<pb::AuthenticateResponse>()) {
+            Ok(response) => Entry::token(&response.token).ok_or_else(|| Error::Answered {
                 reason: None,
                 endpoint: self.endpoints().collect::<Vec<_>>().join(","),
                 code: Code::Internal,

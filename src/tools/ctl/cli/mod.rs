@@ -15,6 +15,7 @@ mod undo;
 mod verbs;
 
 use clap::Arg;
+use futures::future::LocalBoxFuture;
 
 use crate::fail::{Exit, Failure};
 use crate::text::lossy;
@@ -78,17 +79,21 @@ fn online(
     about: &'static str,
     run: impl AsyncFn(Session) -> Result<(), Failure> + 'static,
 ) -> Command {
-    command(usage, about, move |session| {
-        let session = session.discover_endpoints()?;
-        let (is_etcdctl, connection) = (session.is_etcdctl(), session.connection.clone());
-        block_on(async {
-            match (run(session).await, connection.get()) {
-                (Err(failure), Some(globals)) if !is_etcdctl => {
-                    Err(diagnosis::explain(failure, globals).await)
-                }
-                (result, _) => result,
-            }
-        })
+    command(usage, about, move |session| run_online(session, &|session| Box::pin(run(session))))
+}
+
+/// Takes a boxed future, so that the runtime and the diagnosis are compiled once for all commands.
+fn run_online<'a>(
+    session: Session,
+    run: &dyn Fn(Session) -> LocalBoxFuture<'a, Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let session = session.discover_endpoints()?;
+    let (is_etcdctl, connection) = (session.is_etcdctl(), session.connection.clone());
+    block_on(async {
+        match (run(session).await, connection.get()) {
+            (Err(failure), Some(globals)) if !is_etcdctl => Err(diagnosis::explain(failure, globals).await),
+            (result, _) => result,
+        }
     })
 }
 

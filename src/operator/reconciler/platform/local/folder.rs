@@ -19,7 +19,7 @@ use crate::observed::{Disk, DiskMark};
 
 /// The first port that is tried: where clients look for a member when nobody tells them. The next
 /// clusters on this machine come after it.
-const FIRST_BASE_PORT: u16 = 2379;
+pub(crate) const FIRST_BASE_PORT: u16 = 2379;
 
 /// Ports that a cluster may come to use soon; looked at when a base is chosen.
 const PORTS: u16 = 40;
@@ -197,8 +197,8 @@ impl Folder {
 
 /// The first block of ports that no cluster of ours claims and nobody listens on, with the claim. Those of
 /// clusters that are stopped are taken last: they may be started again.
-pub(super) fn free_base_port() -> io::Result<(u16, File)> {
-    let bases = || (0..100).map(|block| FIRST_BASE_PORT + block * BLOCK);
+pub(super) fn free_base_port(first: u16) -> io::Result<(u16, File)> {
+    let bases = || (0..100).map(|block| first + block * BLOCK);
     let (of_stopped, others): (Vec<u16>, Vec<u16>) = bases().partition(|base| is_of_stopped(*base));
     for base in others.into_iter().chain(of_stopped) {
         let free = || (base..base + PORTS).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
@@ -208,7 +208,7 @@ pub(super) fn free_base_port() -> io::Result<(u16, File)> {
             return Ok((base, claim));
         }
     }
-    Err(io::Error::other(format!("no free port range at or above {FIRST_BASE_PORT}")))
+    Err(io::Error::other(format!("no free port range at or above {first}")))
 }
 
 /// Whether the cluster that last claimed the ports from `base` on is still there. The claim holds its folder.

@@ -41,6 +41,8 @@ use crate::observed::{Confirmed, DiskMark, Identity, Observed, Registry};
 use crate::step::{Launch, Step, Surroundings};
 use crate::validate::Validated;
 
+pub(crate) use folder::FIRST_BASE_PORT;
+pub(crate) use run::run_from_port;
 pub use run::{Error, Options, run};
 
 /// One cluster on this machine.

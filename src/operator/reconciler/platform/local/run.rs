@@ -76,9 +76,14 @@ fn io_error(doing: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
 /// # Errors
 /// When it cannot be begun; a running cluster is never given up.
 pub async fn run(options: Options) -> Result<(), Error> {
+    run_from_port(options, super::FIRST_BASE_PORT).await
+}
+
+/// Like [`run`], but a new cluster takes the first free ports at or above `first_port`.
+pub(crate) async fn run_from_port(options: Options, first_port: u16) -> Result<(), Error> {
     let mut signals = Signals::new().map_err(io_error("listen for signals"))?;
     let mut screen = Screen::new();
-    let (mut document, local) = open(&options)?;
+    let (mut document, local) = open(&options, first_port)?;
     let members = local.folder.disks().map_err(io_error("read the member directories"))?;
     let (processes, folder) = (local.processes.clone(), &local.folder);
     let names = members.into_keys().map(|member| member.to_string());
@@ -227,7 +232,7 @@ async fn edited(document: &Document) {
 
 /// The cluster of the folder goes on with the spec that it last accepted, whatever is wrong with
 /// the document now; a new one needs a good document.
-fn open(options: &Options) -> Result<(Document, Local), Error> {
+fn open(options: &Options, first_port: u16) -> Result<(Document, Local), Error> {
     let folder = std::path::absolute(&options.folder).map_err(io_error("resolve the directory"))?;
     let at = folder.display().to_string();
     let mut document = Document::new(&options.document);
@@ -242,7 +247,7 @@ fn open(options: &Options) -> Result<(Document, Local), Error> {
         }
         (Some(held), Err(_)) => (held, None),
         (None, Ok(cluster)) => {
-            let (base_port, claim) = free_base_port().map_err(io_error("find free ports"))?;
+            let (base_port, claim) = free_base_port(first_port).map_err(io_error("find free ports"))?;
             (found(cluster, base_port), Some(claim))
         }
         (None, Err(invalid)) => {
