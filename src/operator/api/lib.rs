@@ -13,6 +13,7 @@ mod cluster;
 mod condition;
 mod connection;
 mod crds;
+mod decode;
 mod drill;
 mod growth;
 mod history;

@@ -24,7 +24,6 @@ use futures::{Stream, StreamExt};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::{self, ObjectRef, Store};
@@ -52,6 +51,7 @@ use super::platform::kubernetes::{ApiServer, Kubernetes, Refused, ServerClock, n
 use super::platform::{PlatformError, chain};
 use super::reconcile::{Pass, Reconciler};
 use super::tenure::Tenure;
+use crate::platform::kubernetes::Guarded;
 use kvorum_api::KvorumCluster;
 use kvorum_core::clock::SystemClock;
 
@@ -74,7 +74,7 @@ pub enum Error {
 }
 
 /// A cluster that may have failed to deserialize.
-type GuardedCluster = DeserializeGuard<KvorumCluster>;
+type GuardedCluster = Guarded<KvorumCluster>;
 
 /// What all passes share.
 struct Context {

@@ -19,7 +19,7 @@ pub(super) fn parse(text: &str) -> Result<KvorumCluster, Invalid> {
     if !problems.is_empty() {
         return Err(Invalid(problems));
     }
-    serde_path_to_error::deserialize(value).map_err(|error| Invalid(vec![error.to_string()]))
+    KvorumCluster::from_json(value).map_err(|error| Invalid(vec![error]))
 }
 
 fn find_cluster(text: &str) -> Result<Node, String> {

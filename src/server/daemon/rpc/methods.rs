@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use kvorum_proto::etcdserverpb::{
     self as pb, auth_server, cluster_server, kv_server, lease_server, maintenance_server, watch_server,
 };
@@ -46,6 +47,30 @@ struct Dispatched<H> {
     handlers: Arc<H>,
 }
 
+/// Defines a method of a generated trait, as `#[async_trait]` would, but boxes the future in an inner function.
+///
+/// rustc does not cache the proof that a type is `Send` within a function that has lifetime bounds. Repeating that
+/// proof for each method would take most of this crate's compile time.
+macro_rules! method {
+    ($handlers:ident, $name:ident($this:ident, $request:ident: $input:ty) -> $output:ty, $body:block) => {
+        fn $name<'this, 'future>(
+            &'this self,
+            request: Request<$input>,
+        ) -> BoxFuture<'future, Result<Response<$output>, Status>>
+        where
+            'this: 'future,
+        {
+            fn call(
+                $this: &Dispatched<$handlers>,
+                $request: Request<$input>,
+            ) -> BoxFuture<'_, Result<Response<$output>, Status>> {
+                Box::pin(async move $body)
+            }
+            call(self, request)
+        }
+    };
+}
+
 /// Implements a generated service trait, and `register` for its handlers. Rows are grouped by shape.
 macro_rules! service {
     (
@@ -56,32 +81,25 @@ macro_rules! service {
         $(BidiStream $bidi_name:literal $bidi:ident($bidi_in:ty)
             -> $bidi_type:ident<$bidi_out:ty> $(, encoded $encoding:ident)?;)*
     ) => {
-        #[tonic::async_trait]
         impl $module::$service for Dispatched<$handlers> {
             $(type $stream_type = ResponseStream<$stream_out>;)*
             $(type $bidi_type = ResponseStream<$bidi_out>;)*
 
-            $(async fn $unary(&self, request: Request<$unary_in>) -> Result<Response<$unary_out>, Status> {
-                let handler = |call| self.handlers.clone().$unary(call);
-                self.dispatcher.unary($unary_kind(request.get_ref()), request, handler).await
-            })*
+            $(method!($handlers, $unary(this, request: $unary_in) -> $unary_out, {
+                let handler = |call| this.handlers.clone().$unary(call);
+                this.dispatcher.unary($unary_kind(request.get_ref()), request, handler).await
+            });)*
 
-            $(async fn $stream(
-                &self,
-                request: Request<$stream_in>,
-            ) -> Result<Response<Self::$stream_type>, Status> {
-                let handler = |call| self.handlers.clone().$stream(call);
-                self.dispatcher.server_stream($stream_kind(request.get_ref()), request, handler).await
+            $(method!($handlers, $stream(this, request: $stream_in) -> ResponseStream<$stream_out>, {
+                let handler = |call| this.handlers.clone().$stream(call);
+                this.dispatcher.server_stream($stream_kind(request.get_ref()), request, handler).await
                     $(.map($stream_encoding))?
-            })*
+            });)*
 
-            $(async fn $bidi(
-                &self,
-                request: Request<Streaming<$bidi_in>>,
-            ) -> Result<Response<Self::$bidi_type>, Status> {
-                let handler = |call| self.handlers.clone().$bidi(call);
-                self.dispatcher.bidi_stream(request, handler).await$(.map($encoding))?
-            })*
+            $(method!($handlers, $bidi(this, request: Streaming<$bidi_in>) -> ResponseStream<$bidi_out>, {
+                let handler = |call| this.handlers.clone().$bidi(call);
+                this.dispatcher.bidi_stream(request, handler).await$(.map($encoding))?
+            });)*
         }
 
         impl $handlers {

@@ -19,7 +19,6 @@ use futures::channel::mpsc::{self, UnboundedSender};
 use futures::{Stream, StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
-use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config, Error};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Controller, WatchStreamExt, watcher};
@@ -32,6 +31,7 @@ pub(super) use self::metrics::BackupMetrics;
 use self::objects::Namespaced;
 use super::{Context, GuardedCluster};
 use crate::build::helper::HELPER_LABEL;
+use crate::platform::kubernetes::Guarded;
 use crate::platform::kubernetes::SecretCache;
 use crate::platform::{Event, PlatformError, chain, kubernetes};
 
@@ -42,8 +42,8 @@ const UNREADABLE_INTERVAL: Duration = Duration::from_secs(300);
 /// Concurrent reconciles per controller. They are separate from the cluster controller's.
 const CONCURRENCY: u16 = 4;
 
-type Cache<K> = Store<DeserializeGuard<K>>;
-type ScheduleRef = ObjectRef<DeserializeGuard<KvorumBackupSchedule>>;
+type Cache<K> = Store<Guarded<K>>;
+type ScheduleRef = ObjectRef<Guarded<KvorumBackupSchedule>>;
 
 struct BackupContext {
     operator: Arc<Context>,
@@ -85,8 +85,8 @@ pub(super) async fn run(
 
 /// An installation that was upgraded without the new CRDs or RBAC rules must keep managing its clusters.
 async fn wait_for_crds(operator: &Context, namespace: Option<&str>) {
-    let backups = operator.server.api::<DeserializeGuard<KvorumBackup>>(namespace);
-    let schedules = operator.server.api::<DeserializeGuard<KvorumBackupSchedule>>(namespace);
+    let backups = operator.server.api::<Guarded<KvorumBackup>>(namespace);
+    let schedules = operator.server.api::<Guarded<KvorumBackupSchedule>>(namespace);
     let one = ListParams::default().limit(1);
     let mut is_logged = false;
     while let Err(error) = tokio::try_join!(backups.list(&one), schedules.list(&one)) {
@@ -103,9 +103,9 @@ fn watch<K: Namespaced>(
     namespace: Option<&str>,
     labels: Option<String>,
     wake: UnboundedSender<ScheduleRef>,
-) -> (Cache<K>, impl Stream<Item = watcher::Result<DeserializeGuard<K>>> + Send + use<K>) {
+) -> (Cache<K>, impl Stream<Item = watcher::Result<Guarded<K>>> + Send + use<K>) {
     let (cache, writer) = reflector::store();
-    let events = kubernetes::watch(operator.server.api::<DeserializeGuard<K>>(namespace), labels)
+    let events = kubernetes::watch(operator.server.api::<Guarded<K>>(namespace), labels)
         .reflect(writer)
         .touched_objects()
         .inspect_ok(move |object| {
@@ -144,7 +144,7 @@ trait Reconcile: access::OfCluster {
 }
 
 async fn drive<K: Reconcile>(
-    controller: Controller<DeserializeGuard<K>>,
+    controller: Controller<Guarded<K>>,
     context: &Arc<BackupContext>,
     stop: &CancellationToken,
 ) {
@@ -172,7 +172,7 @@ async fn drive<K: Reconcile>(
 }
 
 async fn reconcile<K: Reconcile>(
-    object: Arc<DeserializeGuard<K>>,
+    object: Arc<Guarded<K>>,
     context: Arc<BackupContext>,
 ) -> Result<Action, PlatformError> {
     if let Ok(object) = &object.0

@@ -5,7 +5,6 @@ use std::fmt::Debug;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
-use kube::core::DeserializeGuard;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
@@ -17,6 +16,7 @@ use serde_json::json;
 use super::{BackupContext, Cache};
 use crate::build::FIELD_MANAGER;
 use crate::build::helper::{HELPER_LABEL, SPEC_HASH};
+use crate::platform::kubernetes::Guarded;
 use crate::platform::kubernetes::helper_pods::missing_dependency;
 use crate::platform::kubernetes::{kube_event, post_params};
 use crate::platform::{Event, PlatformError};
@@ -86,7 +86,7 @@ impl BackupContext {
         owner: &impl Namespaced,
         selector: &str,
     ) -> Result<Vec<K>> {
-        let api = self.operator.server.api::<DeserializeGuard<K>>(owner.namespace().as_deref());
+        let api = self.operator.server.api::<Guarded<K>>(owner.namespace().as_deref());
         let list = api.list(&ListParams::default().labels(selector)).await;
         let list = list.map_err(|error| failed::<K>("list", selector, error))?;
         Ok(list

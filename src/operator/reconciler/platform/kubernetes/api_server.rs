@@ -14,7 +14,6 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
-use kube::core::DeserializeGuard;
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource, ResourceExt};
 use kvorum_api::KvorumCluster;
@@ -22,6 +21,7 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::Guarded;
 use super::ServerClock;
 use super::cache::{Cache, Freshness, Scope};
 use super::node_cache::NodeCache;
@@ -155,9 +155,9 @@ impl ApiServer {
     pub(crate) fn watch_clusters(
         &self,
         namespace: Option<&str>,
-    ) -> impl Stream<Item = watcher::Result<Event<DeserializeGuard<KvorumCluster>>>> + Send + use<> {
+    ) -> impl Stream<Item = watcher::Result<Event<Guarded<KvorumCluster>>>> + Send + use<> {
         let (server, watched) = (self.clone(), namespace.map(str::to_owned));
-        watch(self.api::<DeserializeGuard<KvorumCluster>>(namespace), None).inspect(move |event| {
+        watch(self.api::<Guarded<KvorumCluster>>(namespace), None).inspect(move |event| {
             server.store_event(watched.as_deref(), event, |guard| guard.0.as_ref().ok());
         })
     }
@@ -228,7 +228,7 @@ impl ApiServer {
     async fn list<K: Object>(&self, scope: Scope<'_>) -> kube::Result<()> {
         let (sent_at, selector) = (Instant::now(), K::selector(scope.cluster));
         let (metadata, items) = if K::SKIP_UNREADABLE {
-            let list = self.api::<DeserializeGuard<K>>(Some(scope.namespace)).list(&selector).await?;
+            let list = self.api::<Guarded<K>>(Some(scope.namespace)).list(&selector).await?;
             (list.metadata, list.items.into_iter().filter_map(|guard| guard.0.ok()).collect())
         } else {
             let list = self.api::<K>(Some(scope.namespace)).list(&selector).await?;

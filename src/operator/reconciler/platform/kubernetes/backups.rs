@@ -5,10 +5,10 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use kube::api::ListParams;
-use kube::core::DeserializeGuard;
 use kvorum_api::{BackupPhase, ImportPhase, KvorumBackup, KvorumBackupSchedule, KvorumCluster};
 use parking_lot::Mutex;
 
+use super::Guarded;
 use super::Kubernetes;
 use super::error::failed;
 use crate::observed::{BackupSource, Backups, Observed, RestorePoint, Schedule};
@@ -50,8 +50,8 @@ impl Kubernetes {
 
     async fn list_backups(&self) -> Result<(Vec<KvorumBackup>, Vec<KvorumBackupSchedule>), PlatformError> {
         let (namespace, all) = (Some(self.namespace.as_str()), ListParams::default());
-        let backups = self.server.api::<DeserializeGuard<KvorumBackup>>(namespace).list(&all).await;
-        let schedules = self.server.api::<DeserializeGuard<KvorumBackupSchedule>>(namespace).list(&all).await;
+        let backups = self.server.api::<Guarded<KvorumBackup>>(namespace).list(&all).await;
+        let schedules = self.server.api::<Guarded<KvorumBackupSchedule>>(namespace).list(&all).await;
         Ok((readable("list KvorumBackups", backups)?, readable("list KvorumBackupSchedules", schedules)?))
     }
 }
@@ -59,7 +59,7 @@ impl Kubernetes {
 /// Without the CRD, there are no such resources.
 fn readable<K: Clone>(
     doing: &str,
-    list: kube::Result<kube::core::ObjectList<DeserializeGuard<K>>>,
+    list: kube::Result<kube::core::ObjectList<Guarded<K>>>,
 ) -> Result<Vec<K>, PlatformError> {
     match list {
         Ok(list) => Ok(list.items.into_iter().filter_map(|item| item.0.ok()).collect()),

@@ -238,10 +238,13 @@ fn volume(data: &Path) -> Option<String> {
 }
 
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    match fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", path.display()))
-        }),
+    let invalid = |error: &dyn std::error::Error| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", path.display()))
+    };
+    // Parsing text shares its code with the Kubernetes client. `from_slice` would compile every type again.
+    match fs::read_to_string(path) {
+        Ok(text) => serde_json::from_str(&text).map(Some).map_err(|error| invalid(&error)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(invalid(&error)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

@@ -1,6 +1,0 @@
-#!/usr/bin/env bash
-# Builds porcupine into the directory $1.
-set -euo pipefail
-cd "$(dirname "$0")"
-
-go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$1/porcupine" .
